@@ -106,6 +106,7 @@ class Reporter:
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,
+            "containers": self._tasks.containers,
             "pulls": self._pulls.reasons,
             "loops": list_stalled(),
             "volumes": self._tasks.volumes,
@@ -121,6 +122,8 @@ def _find_engine_start(context: Context) -> str:
 
 
 def encode(report: MachineReport) -> bytes:
-    """One line. A report that a manager would refuse for its size goes without the usage of the tasks."""
+    """One line. A report that a manager would refuse for its size goes without the containers, and then without their usage."""
     line = json.dumps(report, separators=(",", ":"), ensure_ascii=False).encode("utf-8", "replace") + b"\n"
+    if len(line) > MAX_REPORT_BYTES and report["containers"]:
+        return encode({**report, "containers": None})
     return encode({**report, "tasks": {}}) if len(line) > MAX_REPORT_BYTES and report["tasks"] else line

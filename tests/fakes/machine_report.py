@@ -38,6 +38,7 @@ def machine_report(**changed):
         "engine_started": "",
         "tasks": {},
         "endings": {},
+        "containers": {},
         "pulls": {},
         "loops": [],
         "volumes": {},

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Unavailable
 from bootstrap.agent.guard import majority
-from bootstrap.agent.member.enter import PORT
 from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.names import RAFT_PORT
 from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.reports.inbox import INBOX
 
@@ -29,7 +29,7 @@ class Survivors:
             return False
         alive = [other for other in others if other["instance"] in (beats or ()) or INBOX.get(other["node_id"])]
         if beats is None:
-            listening = [other for other in others if self._context.service.reaches(other["address"], PORT)]
+            listening = [other for other in others if self._context.service.reaches(other["address"], RAFT_PORT)]
             if len(listening) + engine_answers >= majority(len(others) + 1):
                 # Only a manager whose engine runs knows that there is no leader.
                 return engine_answers and all(own < other["node_id"] for other in alive if other in listening)

@@ -13,10 +13,10 @@ from typing import Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.protocol.machine import REPORT_INTERVAL
+from bootstrap.agent.leader.running import is_current, list_uncertain
 from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.stacks import writes
-from bootstrap.agent.stacks.moved import DONE, as_deployed, is_overtaken, read_move, with_replicas
+from bootstrap.agent.stacks.moved import DONE, Move, as_deployed, is_overtaken, read_move, with_replicas
 from bootstrap.agent.stacks.stopped import has_live_tasks, is_kept_stopped, is_stopped, with_stop, without_stop
 from bootstrap.agent.stacks.tasks import find_complete
 from bootstrap.agent.swarm import nodes
@@ -28,9 +28,8 @@ from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
 
 _STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
 _UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
-_REPORT_TIMEOUT = 3 * REPORT_INTERVAL  # seconds after which a stop does not wait for a node's first report
 _PLACING_TIMEOUT = 3.0  # seconds in which swarm finds nodes for new tasks
-_DEPLOY_TIMEOUT = 60.0  # seconds for which a deployment waits for a backup
+_BACKUP_TIMEOUT = 60.0  # seconds for which `up` waits for a backup, or for the tasks that one has stopped
 
 
 def _read(engine: Engine, names: Collection[str]) -> list[Service]:
@@ -42,13 +41,13 @@ def _write(context: Context, service: Service, spec: Spec) -> None:
     """The ledger forgets a service only after both writes, since the second one starts its tasks."""
     is_written = writes.rewrite(context, service, spec)
     written = find_service(context.engine, service.id) if is_written and not is_stopped(spec) else None
-    if not is_written or (written and _is_half_written(written)):
+    if not is_written or (written and _find_half_written(written)):
         raise EngineError(f"service {service.name} has changed meanwhile", kind="out_of_sequence")
 
 
-def _is_half_written(service: Service) -> bool:
+def _find_half_written(service: Service) -> Move | None:
     move = read_move(service.spec)
-    return move is not None and move.kind == DONE
+    return move if move and move.kind == DONE else None
 
 
 def list_unfinished(engine: Engine, names: Collection[str]) -> list[str]:
@@ -69,6 +68,7 @@ def stop(
     After a stop, all tasks have the new version. So a service whose update has not ended is only stopped if `is_urgent`.
     """
     engine, began = context.engine, context.clock.now()
+    stopped = began
     while True:
         services, waited = _read(engine, names), context.clock.now() - began
         check()
@@ -80,10 +80,13 @@ def stop(
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
                 _write(context, service, with_replicas(with_stop(service.spec), 0))
-        elif not running and not _has_containers(engine, inbox, names, waited) and _finish(context, services):
+            stopped = context.clock.now()
+        elif (
+            not running and not _has_containers(context, inbox, names, services, stopped) and _finish(context, services)
+        ):
             return
         if waited >= _STOP_TIMEOUT:
-            fix = "`bootstrap status FILE --services` shows their tasks"
+            fix = "`bootstrap status FILE --services` shows their tasks, and `bootstrap doctor FILE` any node that sends no reports"
             raise AgentError(
                 f"cannot stop {', '.join(sorted(names))} within {_STOP_TIMEOUT:g} s", fix=fix, code="not_stopped"
             )
@@ -103,15 +106,20 @@ def _with_stopped(services: list[Service], by: str, ledger: Ledger) -> Ledger:
     return {**ledger, "stopped": {**ledger["stopped"], **new}}
 
 
-def _has_containers(engine: Engine, inbox: Inbox, names: Collection[str], waited: float) -> bool:
-    """The nodes also report the tasks that swarm has forgotten: see reports/running.py. A new agent waits for them."""
-    reports = inbox.list_recent()
-    if any(usage["service"] in names for report in reports.values() for usage in report["tasks"].values()):
+def _has_containers(
+    context: Context, inbox: Inbox, names: Collection[str], services: list[Service], stopped: float
+) -> bool:
+    """Also those whose tasks swarm has forgotten: see leader/running.py. `names` can include a removed service."""
+    if any(has_live_tasks(context.engine, service) for service in services):
         return True
-    if any(has_live_tasks(engine, service) for service in _read(engine, names)):
-        return True
-    awaited = nodes.read(engine) if names and waited < _REPORT_TIMEOUT else []
-    return any(node.state != "down" and node.id not in reports for node in awaited)
+    for node in context.engine.nodes():
+        reported, waited = inbox.read_containers(node["ID"]), context.clock.now() - stopped
+        if any(name in names for name in reported["services"].values()):
+            return True
+        is_known = is_current(reported, waited) or nodes.parse(node).state == "down"
+        if not is_known and list_uncertain(context, services, node, waited):
+            return True
+    return False
 
 
 def _finish(context: Context, services: list[Service]) -> bool:
@@ -120,7 +128,7 @@ def _finish(context: Context, services: list[Service]) -> bool:
     If another program has written since, the main loop finds out whether that was a rollback.
     """
     ours = (service for service in services if not is_overtaken(service))
-    left = [(service, move) for service in ours if (move := read_move(service.spec)) and move.kind == DONE]
+    left = [(service, move) for service in ours if (move := _find_half_written(service))]
     for service, move in left:
         writes.finish(context, service, move)
     return not left
@@ -143,7 +151,7 @@ def start_released(context: Context, names: Collection[str]) -> None:
         spec = as_deployed(service).spec
         stopped = list_released(CONFIGS.read_existing(engine).ledger).get(service.name)
         # A deployment during the stop removes the mark, and keeps the 0.
-        is_left = is_stopped(spec) or _is_half_written(service)
+        is_left = is_stopped(spec) or _find_half_written(service)
         if stopped and (is_left or (stopped["replicas"] and not replicas_of(spec))):
             _write(context, service, with_replicas(without_stop(spec), replicas_of(spec) or stopped["replicas"]))
             log(f"service {service.name} is started again")
@@ -162,7 +170,7 @@ def start_released(context: Context, names: Collection[str]) -> None:
 
 def start_all(context: Context) -> None:
     """Start every service of the ledger, before that is deleted. Raises AgentError if tasks stop for too long."""
-    end = context.clock.now() + _DEPLOY_TIMEOUT
+    end = context.clock.now() + _BACKUP_TIMEOUT
     while stopped := CONFIGS.read_existing(context.engine).ledger["stopped"]:
         if context.clock.now() >= end:
             what = f"tasks of {', '.join(sorted(stopped))} are still stopping for a backup"
@@ -198,7 +206,7 @@ def list_released(ledger: Ledger) -> dict[str, Stopped]:
 
 def await_released(context: Context, stack: str, *, restoring: bool) -> None:
     """Raise AgentError if a deployment of this stack could start a service on data that is being copied or restored."""
-    engine, end = context.engine, context.clock.now() + _DEPLOY_TIMEOUT
+    engine, end = context.engine, context.clock.now() + _BACKUP_TIMEOUT
     while stored := CONFIGS.read(engine):
         if list_missing(stored) and not restoring:
             what, fix = "the data of this cluster is not restored yet", "run `bootstrap up FILE --restore` again"

@@ -8,9 +8,9 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain
 from bootstrap.agent.guard import delaying
 from bootstrap.agent.leader import duties, emptying
+from bootstrap.agent.leader.running import describe_running
 from bootstrap.agent.protocol.answers import Done, Emptied
 from bootstrap.agent.protocol.names import HOLD_FOR_UPGRADE, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, is_suspended
-from bootstrap.agent.reports.running import count_running
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import APPLIED, Node
 from bootstrap.agent.swarm.watch import Watch
@@ -29,7 +29,8 @@ def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
     _wait(context, end, _missing_tasks(context))
     answer = emptying.empty(context, node_id, end - context.clock.now(), "the node's engine is upgraded")
     nodes.change(context.engine, node_id, _drain)
-    _wait(context, end, lambda: _find_obstacle(context, watch, node_id))
+    drained = context.clock.now()
+    _wait(context, end, lambda: _find_obstacle(context, watch, node_id, drained))
     nodes.barrier(context.engine, observe(context).node_id)
     return {"drained": True, **answer}
 
@@ -88,7 +89,7 @@ def _missing_tasks(context: Context) -> Callable[[], str]:
     return reason
 
 
-def _find_obstacle(context: Context, watch: Watch, node_id: str) -> str:
+def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float) -> str:
     """Why the node's engine must not stop yet, or ""."""
     all_nodes = watch.sample()
     node = nodes.find(all_nodes, node_id)
@@ -99,8 +100,8 @@ def _find_obstacle(context: Context, watch: Watch, node_id: str) -> str:
             return f"these managers are not stable: {', '.join(names)}"
     if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
         return ""
-    tasks = count_running(context, node_id)
-    return f"{tasks} tasks still run on it" if tasks else ""
+    left = describe_running(context, node_id, context.clock.now() - drained)
+    return left and f"{left} on it"
 
 
 def _describe(node: Node, watch: Watch) -> str:

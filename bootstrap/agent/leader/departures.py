@@ -13,13 +13,13 @@ from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.member import daemon, hooks
 from bootstrap.agent.metadata import SPOT, Machine
 from bootstrap.agent.protocol.control import Control
-from bootstrap.agent.reports.running import count_running, list_received
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.watch import Watch
 
 from .placement import Placement
 from .removal import demote_and_remove
+from .running import describe_running, read_received
 
 if TYPE_CHECKING:
     import threading
@@ -42,6 +42,7 @@ class Departures:
         self._since: dict[str, float] = {}
         self._requested: dict[str, float] = {}
         self._handled: dict[str, float] = {}
+        self._drained: dict[str, float] = {}  # when its node was drained, or first seen so
 
     def current(self, machines: Machines) -> list[Machine]:
         """These machines now. If the provider does not answer, the list is empty."""
@@ -51,6 +52,7 @@ class Departures:
         self._since = {machine.instance: self._since.get(machine.instance, now) for machine in departing}
         self._requested = {key: when for key, when in self._requested.items() if key in self._since}
         self._handled = {key: when for key, when in self._handled.items() if key in self._since}
+        self._drained = {key: when for key, when in self._drained.items() if key in self._since}
         return departing
 
     def actions(
@@ -99,6 +101,7 @@ class Departures:
                     continue
                 log(f"drain {node.hostname}: {machine.taken_by} is about to terminate it")
                 nodes.set_availability(self._context.engine, node.id, "drain")
+                self._drained[machine.instance] = self._context.clock.now()
             elif not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
                 demote_and_remove(self._context, node, own_id, lambda: None, force=True)
 
@@ -121,9 +124,13 @@ class Departures:
 
     def _is_empty(self, control: Control, node: Node, machine: Machine) -> bool:
         """Whether the node is down, or drained and without tasks, or drained for as long as its pool allows."""
-        late = self._context.clock.now() - self._since[machine.instance] >= time_to_drain(control, machine.pool)
-        drained = node.availability == "drain" and (late or not count_running(self._context, node.id, list_received))
-        return drained or node.state == "down"
+        if node.state == "down" or node.availability != "drain":
+            return node.state == "down"
+        now, key = self._context.clock.now(), machine.instance
+        late = now - self._since[key] >= time_to_drain(control, machine.pool)
+        return late or not describe_running(
+            self._context, node.id, now - self._drained.setdefault(key, now), read_received
+        )
 
 
 def time_to_drain(control: Control, pool: str) -> float:

@@ -14,7 +14,6 @@ from bootstrap.agent.metadata import list_machines
 from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.control import Control, timer
 from bootstrap.agent.protocol.names import LABEL_HOLD
-from bootstrap.agent.reports.running import count_running
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.lease import Lease, held
@@ -23,6 +22,7 @@ from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
 from . import emptying, workload
+from .running import describe_running
 
 _MAX_TRIES = 5
 _RECONNECT_TIMEOUT = 30.0  # seconds in which a node that lost its connection returns
@@ -38,26 +38,27 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False) ->
     end = context.clock.now() + timeout
     answer = emptying.empty(context, node_id, timeout, "the node is drained" if hold else "the node is removed")
     nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
+    drained = context.clock.now()
     while True:
-        left = _count_tasks(context, node_id)
+        left = _describe_tasks(context, node_id, drained)
         if not left:
             return answer
         if context.clock.now() >= end:
             fix = f"run `bootstrap ssh FILE {node_id} -- docker ps` to see which tasks do not stop, or allow more time with `timeouts.drain`"
-            what = f"{left} tasks still run after {timeout:g} s"
+            what = f"{left} after {timeout:g} s"
             raise AgentError(what, where=node_id, fix=fix, code="drain_timeout")
         context.clock.sleep(1)
 
 
-def _count_tasks(context: Context, node_id: str) -> int:
-    """Return how many tasks run on a node. Waits for an election, and for a node that has lost its connection.
+def _describe_tasks(context: Context, node_id: str, drained: float) -> str:
+    """What still runs on a node, or "". Waits for an election, and for a node that has lost its connection.
 
     A node that stays down has none, although swarm shows its last tasks as running for a day.
     """
 
-    def look() -> tuple[bool, int]:
+    def look() -> tuple[bool, str]:
         node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
-        return node.state == "down", count_running(context, node_id)
+        return node.state == "down", describe_running(context, node_id, context.clock.now() - drained)
 
     end = context.clock.now() + _RECONNECT_TIMEOUT
     while True:
@@ -66,9 +67,9 @@ def _count_tasks(context: Context, node_id: str) -> int:
         except EngineError as error:
             if error.kind != "not_found":  # else the leader has removed the node meanwhile
                 raise
-            return 0
+            return ""
         if not down or not left or context.clock.now() >= end:
-            return 0 if down else left
+            return "" if down else left
         context.clock.sleep(1)
 
 

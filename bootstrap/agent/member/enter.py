@@ -13,14 +13,13 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.control import Control, RaftMember, SecretPointer
-from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
+from bootstrap.agent.protocol.names import JOIN_TOKEN, RAFT_PORT, UNLOCK_KEY
 from bootstrap.agent.protocol.report import FixedSettings, SwarmOptions
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, fingerprint, root_digest
 
-PORT = 2377
 _MAX_TRIES = 5
 _TOKEN = re.compile(r"SWMTKN-[12]-[0-9a-z]{30,60}-[0-9a-z]{20,40}")
 PENDING_TIMEOUT = 60.0  # seconds that the engine may continue a join after its own timeout
@@ -49,7 +48,7 @@ def init(context: Context, control: Control, me: Machine) -> None:
 
 def addresses(me: Machine) -> dict[str, str]:
     """The addresses for a join or an init: the private address, unless container traffic has its own."""
-    listen = f"{me.address}:{PORT}"
+    listen = f"{me.address}:{RAFT_PORT}"
     return {"ListenAddr": listen, "AdvertiseAddr": listen, "DataPathAddr": me.data_path or me.address}
 
 
@@ -217,7 +216,7 @@ def _responding_first(context: Context, addresses: Iterable[str]) -> Iterator[st
     """The managers' addresses, those that accept no connection last: the engine would try each for half a minute."""
     silent = []
     for address in addresses:
-        if context.service.reaches(address, PORT):
+        if context.service.reaches(address, RAFT_PORT):
             yield address
         else:
             silent.append(address)
@@ -227,7 +226,7 @@ def _responding_first(context: Context, addresses: Iterable[str]) -> Iterator[st
 def _join(attempt: _Attempt, address: str) -> None:
     body = {
         **addresses(attempt.me),
-        "RemoteAddrs": [f"{address}:{PORT}"],  # only one, since the engine never tries the second
+        "RemoteAddrs": [f"{address}:{RAFT_PORT}"],  # only one, since the engine never tries the second
         "JoinToken": attempt.token,
         "Availability": attempt.availability,
     }

@@ -10,8 +10,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, explain, log
 from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.protocol.control import FORMED, Control, timer
-
-from . import enter
+from bootstrap.agent.protocol.names import RAFT_PORT
 
 _MIN_SILENCE = 60.0  # minimum number of seconds without a response before the engine is restarted
 _REMOVED_SILENCE = 10.0  # the same for a node that was removed from the swarm: it has nothing to lose
@@ -90,7 +89,7 @@ class Watchdog:
         if managers[int(now // _TURN_SECONDS) % len(managers)] != me or now % _TURN_SECONDS >= _RESTART_WINDOW:
             return False
         others = [peer["address"] for peer in control["managers"] if peer["instance"] != me]
-        working = 1 + sum(self._context.service.reaches(address, enter.PORT) for address in others)
+        working = 1 + sum(self._context.service.reaches(address, RAFT_PORT) for address in others)
         return not others or may_stop(len(managers), working)
 
     def _restart_alone(self, control: Control) -> None:

@@ -53,6 +53,7 @@ FORM = {
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
+    "containers": (None, _Each(str)),
     "pulls": _Each(str),
     "volumes": _Each(bool),
     "volumes_created": _Each(_Each(int)),
@@ -61,6 +62,7 @@ FORM = {
 _DEFAULTS: dict[str, Any] = {
     "disk_contents": [],
     "anonymous": None,
+    "containers": None,
     "hidden_routes": [],
     "loops": [],
     "volumes": {},

@@ -143,9 +143,21 @@ class MachineReport(MachineState):
     engine_started: str  # its time; empty if that is unknown
     tasks: dict[str, TaskUsage]  # by task ID; this and the next are cut short if the report would be too large
     endings: dict[str, Ending]  # by task ID, for as long as the engine keeps the container
+    # By task ID, the service of each running container, also before it is measured. None if the list would be incomplete.
+    containers: dict[str, str] | None
     pulls: dict[str, str]  # by service ID: why the engine could not pull its image
     loops: list[StalledLoop]
     volumes: dict[str, bool]  # by service that runs here: whether a task has an anonymous volume, also an empty one
     # By service that runs here and by its named volume: when that was created, by this node's clock, in seconds since 1970.
     # It is 0 if the files can be older than the volume, as on a file server.
     volumes_created: dict[str, dict[str, int]]
+
+
+class Containers(TypedDict):
+    """The running containers in the last report of a node."""
+
+    services: dict[str, str]  # by task ID
+    age_s: float | None  # since the report has arrived; None if no recent one lists them
+
+
+UNLISTED: Containers = {"services": {}, "age_s": None}

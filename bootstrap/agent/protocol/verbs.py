@@ -12,7 +12,7 @@ if TYPE_CHECKING:  # each command on a node imports this file, and most need few
     from .alerts import AlertSettings, Delivery
     from .answers import Done
     from .control import LastBackup
-    from .machine import DataDiskState, LogsState, Usage
+    from .machine import Containers, DataDiskState, LogsState, Usage
     from .report import LateService, Network, Report, SwarmOptions
 
 Request = TypeVar("Request")
@@ -109,8 +109,8 @@ AWAIT_TASKS: Verb[None, dict[str, list[LateService]]] = Verb("await-tasks", "wai
 REPORTED_VOLUMES: Verb[None, dict[str, dict[str, str]]] = Verb("reported-volumes",
     "print which services have anonymous volumes, as their nodes have reported",
     "commands.handlers:list_reported_volumes")
-REPORTED_TASKS: Verb[None, list[str]] = Verb("reported-tasks", "print the running tasks that a node has reported",
-    "reports.running:list_received", _NODE)
+REPORTED_TASKS: Verb[None, Containers] = Verb("reported-tasks",
+    "print the running tasks that a node has reported", "leader.running:read_received", _NODE)
 SPREAD: Verb[requests.Spread, dict[str, list[answers.SpreadService]]] = Verb("spread",
     "spread the tasks of services over the nodes; JSON on stdin", "commands.moves:spread", STDIN, _TIMEOUT)  # services
 

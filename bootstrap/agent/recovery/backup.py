@@ -46,6 +46,7 @@ from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Node
+from bootstrap.agent.swarm.tasks import count_running, read_node_tasks
 from bootstrap.agent.this_node import Local, observe
 
 FORMAT = 1
@@ -75,7 +76,7 @@ def choose(context: Context, besides: str = "") -> Place:
     if not able:
         fix = "repair the other managers first: see `bootstrap status`"
         raise Refused("no manager except the leader is healthy", fix=fix, code="guard")
-    tasks = {node.id: nodes.running_tasks(context.engine, node.id) for node in able}
+    tasks = {node.id: count_running(read_node_tasks(context.engine, node.id)) for node in able}
     best = min(
         able, key=lambda node: (node.id == besides, tasks[node.id], node.availability == "active", node.hostname)
     )

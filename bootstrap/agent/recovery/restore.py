@@ -31,7 +31,7 @@ from bootstrap.agent.member import boot, enter, gateway, hooks
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.answers import Backup, Restored
 from bootstrap.agent.protocol.control import RECOVERING, Control, RaftMember, parse_control
-from bootstrap.agent.protocol.names import JOIN_TOKEN
+from bootstrap.agent.protocol.names import JOIN_TOKEN, RAFT_PORT
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
@@ -191,7 +191,7 @@ def _join(context: Context, me: Machine, address: str, token: str) -> bool:
         return len(_list_members(context)) == 2
     if state == "error":
         context.engine.leave()
-    body = {**enter.addresses(me), "RemoteAddrs": [f"{address}:{enter.PORT}"], "JoinToken": token}
+    body = {**enter.addresses(me), "RemoteAddrs": [f"{address}:{RAFT_PORT}"], "JoinToken": token}
     context.engine.request("POST", "/swarm/join", {**body, "Availability": context.config["availability"]})
     return False
 
@@ -228,8 +228,8 @@ def relayed(lost: str, address: str) -> Iterator[None]:
     """Let this machine reach the manager at `address` also at the address `lost`, which no machine has any more."""
     _change_address("add", lost)
     try:
-        with socket.create_server((lost, enter.PORT)) as server:
-            threading.Thread(target=_accept, args=(server, (address, enter.PORT)), daemon=True).start()
+        with socket.create_server((lost, RAFT_PORT)) as server:
+            threading.Thread(target=_accept, args=(server, (address, RAFT_PORT)), daemon=True).start()
             try:
                 yield
             finally:

@@ -7,7 +7,15 @@ import time
 from typing import Any, Callable, cast
 
 from bootstrap.agent.protocol.form import check_report
-from bootstrap.agent.protocol.machine import FAILURE_LIMIT, REPORT_INTERVAL, MachineReport, MachineState, StalledLoop
+from bootstrap.agent.protocol.machine import (
+    FAILURE_LIMIT,
+    REPORT_INTERVAL,
+    UNLISTED,
+    Containers,
+    MachineReport,
+    MachineState,
+    StalledLoop,
+)
 
 MAX_NODES = 800  # each has a connection, and a process may have only 1,024 open files
 _TTL = 4 * REPORT_INTERVAL  # seconds for which a report counts
@@ -39,6 +47,11 @@ class Inbox:
     def state(self, node: str) -> MachineState | None:
         report = cast("dict[str, Any] | None", self.get(node))
         return cast("MachineState", {key: report[key] for key in MachineState.__annotations__}) if report else None
+
+    def read_containers(self, node: str) -> Containers:
+        received, report = self._reports.get(node, (0.0, None))
+        services, age = report["containers"] if report else None, self._now() - received
+        return {"services": services, "age_s": age} if services is not None and age < _TTL else UNLISTED
 
     def list_stalled(self, node: str) -> list[StalledLoop]:
         """A stalled report loop cannot report itself. A node that has never reported may have a closed port on purpose."""

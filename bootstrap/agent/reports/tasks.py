@@ -42,6 +42,7 @@ class _Container:
 
     def __init__(self, context: Context, raw: dict[str, Any]) -> None:
         self._context, self.service = context, str(raw["Config"]["Labels"].get(SERVICE_LABEL, ""))
+        self._process = context.paths.at(f"/proc/{raw['State']['Pid']}")
         groups = _find_groups(context, raw["State"]["Pid"], raw["Id"])
         self._cpu, self._memory = (groups.get(name, groups.get("", "")) for name in ("cpuacct", "memory"))
         self._events = f"{self._memory}/memory.{'oom_control' if 'memory' in groups else 'events'}"
@@ -52,6 +53,10 @@ class _Container:
         self.anonymous = {mount["Destination"]: mount["Source"] for mount in volumes}
         self._filled: set[str] = set()
         self.created = _date_volumes(context, raw.get("Mounts") or [])
+
+    def has_ended(self) -> bool:
+        """The end of a task that swarm has deleted leaves no other sign."""
+        return not os.path.exists(self._process)
 
     def find_filled(self) -> str:
         """The path of an anonymous volume that has had files, or "". A temporary one must not hide another."""
@@ -116,6 +121,7 @@ class TaskWatch:
         self._ended: dict[str, Ending | None] = {}
         self._stamp = self._listed_stamp = 0
         self._list_due = self._sample_due = 0.0
+        self._is_listed = False  # whether the last attempt has succeeded
 
     def has_changed(self) -> bool:
         """Whether a task has changed since the last call."""
@@ -133,16 +139,22 @@ class TaskWatch:
             self._sample_due = now + max(_MIN_SAMPLE_INTERVAL, len(self._running) / _SAMPLES_PER_SECOND)
             for container in self._running.values():
                 container.sample()
-        if stamp != self._listed_stamp or now >= self._list_due:
-            self._list_containers()
-            self._listed_stamp, self._list_due = stamp, now + _RELIST_INTERVAL
+        is_changed = stamp != self._listed_stamp
+        if is_changed or now >= self._list_due or any(container.has_ended() for container in self._running.values()):
+            self._is_listed, self._list_due = False, now
+            listed = self._context.engine.labelled("containers/json", _TASK_LABEL, all="1")  # the newest come first
+            self._remember(listed)
+            self._is_listed, self._listed_stamp = True, stamp
+            # A task with a health check does not change when its container starts, so the next call asks again.
+            if not (is_changed and any(container["State"] == "created" for container in listed)):
+                self._list_due = now + _RELIST_INTERVAL
 
-    def _list_containers(self) -> None:
+    def _remember(self, containers: list[dict[str, Any]]) -> None:
         running, ended = {}, {}
-        for listed in self._context.engine.labelled("containers/json", _TASK_LABEL, all="1"):  # the newest come first
+        for listed in containers:
             task = listed["Labels"][_TASK_LABEL]
             try:
-                if listed["State"] == "running":
+                if listed["State"] in ("running", "paused"):
                     running[task] = self._running.get(task) or _Container(self._context, self._inspect(listed))
                 elif listed["State"] == "exited":
                     ended[task] = self._ended[task] if task in self._ended else _explain_end(self._inspect(listed))
@@ -158,6 +170,11 @@ class TaskWatch:
     def running(self) -> dict[str, TaskUsage]:
         measured = [(task, container.usage) for task, container in self._running.items() if container.usage]
         return dict(measured[:_MAX_TASKS])
+
+    @property
+    def containers(self) -> dict[str, str] | None:
+        is_complete = self._is_listed and len(self._running) <= _MAX_TASKS
+        return {task: container.service for task, container in self._running.items()} if is_complete else None
 
     @property
     def endings(self) -> dict[str, Ending]:

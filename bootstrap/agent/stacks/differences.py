@@ -24,7 +24,6 @@ _PLAIN = {
 _UNORDERED = {"cap_add": "CapabilityAdd", "cap_drop": "CapabilityDrop", "extra_hosts": "Hosts"}
 _UPDATE = {"Parallelism": 1, "FailureAction": "pause", "Monitor": 5 * 10**9, "Order": "stop-first"}
 _RESTART = {"Condition": "any", "Delay": 5 * 10**9}
-_GRACE_PERIOD = 10 * 10**9  # nanoseconds, like the durations above
 _VARIABLE = re.compile(r"[A-Za-z_][\w.-]{0,63}=[^=]", re.ASCII)
 
 
@@ -107,7 +106,6 @@ def _read_hidden(spec: Spec) -> dict[str, Any]:
     template = template_of(spec)
     container = template.container
     secrets = (raw for raw in container.get("Secrets") or () if not raw["SecretName"].startswith(COPY))
-    grace = container.get("StopGracePeriod")
     return {
         **{name: _without_empty(container.get(key)) for name, key in _PLAIN.items()},
         **{name: sorted(container.get(key) or ()) or None for name, key in _UNORDERED.items()},
@@ -121,7 +119,7 @@ def _read_hidden(spec: Spec) -> dict[str, Any]:
         **_by_name("configs", _read_files(container.get("Configs") or (), "ConfigName")),
         **_by_name("networks", ((raw["Target"], _read_attachment(raw)) for raw in template.networks)),
         "logging": _without_empty(template.raw.get("LogDriver")),
-        "stop_grace_period": _GRACE_PERIOD if grace is None else grace,
+        "stop_grace_period": template.grace_period,
         "endpoint_mode": (spec.get("EndpointSpec") or {}).get("Mode") or "vip",
         "restart_policy": _with_defaults(template.restart_policy, _RESTART, "Delay"),
         "update_config": _with_defaults(spec.get("UpdateConfig"), _UPDATE, "Parallelism"),

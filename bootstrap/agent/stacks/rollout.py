@@ -27,7 +27,6 @@ from .tasks import (
 )
 
 _DEFAULT_MONITOR = 5 * 10**9  # nanoseconds
-_DEFAULT_GRACE_PERIOD = 10 * 10**9
 
 
 def describe_rollout(service: Service, tasks: list[Task], alive: list[Task], now: float) -> Rollout | None:
@@ -69,7 +68,6 @@ def _read_config(service: Service) -> dict[str, Any]:
 def _measure_pause(service: Service, *, stopping: bool, starting: bool) -> float:
     """The seconds for which the service's own settings hold swarm up. After the last task, it waits for the delay twice."""
     config = _read_config(service)
-    grace = service.template.container.get("StopGracePeriod") or _DEFAULT_GRACE_PERIOD
     delay = config.get("Delay") or 0
     idle = delay + max(delay, config.get("Monitor") or _DEFAULT_MONITOR)
-    return float(grace * stopping + idle * (not starting)) / 1e9
+    return float(service.template.grace_period * stopping + idle * (not starting)) / 1e9

@@ -35,7 +35,6 @@ POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to re
 _ELECTION_TIMEOUT = 60.0  # seconds in which the managers elect a leader
 _MAX_VERSIONS = 10  # of the agent that the label of a node lists at most
 _MAX_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
-_RUNNING = ("new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
 Machines = Optional[dict[str, Machine]]  # None: the provider gave no answer
 
 
@@ -211,17 +210,6 @@ def set_availability(engine: Engine, node_id: str, availability: str, hold: bool
             labels.pop(APPLIED, None)  # so that the leader applies the pool's availability again
 
     change(engine, node_id, edit)
-
-
-def running_tasks(engine: Engine, node_id: str) -> int:
-    """How many tasks run or are stopping on a node. Swarm also stops the tasks of global services on a drained node.
-
-    A task that waits for its restart delay does not count. It stays on a drained node until then, which can take a day.
-    """
-    from .tasks import read_node_tasks
-
-    tasks = (task for task in read_node_tasks(engine, node_id) if not task.is_withdrawn)
-    return sum(task.desired != "ready" and task.state in _RUNNING for task in tasks)
 
 
 def identify(control: Control, nodes: Iterable[Node], machines: Machines = None) -> list[Node]:

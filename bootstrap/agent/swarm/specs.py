@@ -36,6 +36,12 @@ class Template(NamedTuple):
         return self.container.get("Mounts") or ()
 
     @property
+    def grace_period(self) -> int:
+        """For how long the engine lets its container stop, before it kills it."""
+        period: int | None = self.container.get("StopGracePeriod")
+        return 10 * 10**9 if period is None else period
+
+    @property
     def has_check(self) -> bool:
         """Whether it defines a health check. That of an image is not visible here."""
         return ((self.container.get("Healthcheck") or {}).get("Test") or ["NONE"]) != ["NONE"]

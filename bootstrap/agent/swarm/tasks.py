@@ -10,6 +10,8 @@ from bootstrap.agent.engine.api import Engine, EngineError
 
 from .specs import Spec, Template
 
+_RUNNING = ("new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting", "running")
+
 
 class Task(NamedTuple):
     """One task. A field that the engine leaves out is empty or 0. Times are in RFC 3339."""
@@ -132,3 +134,11 @@ def read_by_service(engine: Engine, service_ids: Iterable[str]) -> dict[str, lis
 
 def read_node_tasks(engine: Engine, node_id: str) -> list[Task]:
     return list(map(parse_task, engine.tasks(node_id)))
+
+
+def count_running(tasks: Iterable[Task]) -> int:
+    """How many of a node's tasks run or are stopping. Swarm also stops the tasks of global services on a drained node.
+
+    A task that waits for its restart delay does not count. It stays on a drained node until then, which can take a day.
+    """
+    return sum(task.desired != "ready" and task.state in _RUNNING and not task.is_withdrawn for task in tasks)

@@ -199,6 +199,7 @@ class Swarm(Engine):
             "Spec": spec,
             "Version": {"Index": number},
             "CreatedAt": created,
+            "UpdatedAt": created,
             **before,
         }
         if kind == "networks":
@@ -246,13 +247,13 @@ class Swarm(Engine):
             elif not _wants_tasks(spec) and self.clock.now() >= self.stopping.get(key, 0):
                 self.task_of[key] = {**task, "Status": {**task["Status"], "State": "shutdown"}}
         for key in self.members if self.machine else ():
-            self.inbox.put(key, json.dumps({**self.machine, "tasks": self._measure_tasks(key)}))
+            self.inbox.put(key, json.dumps({**self.machine, "containers": self._list_containers(key)}))
 
-    def _measure_tasks(self, node_id):
+    def _list_containers(self, node_id):
         own = (
             task for task in self.task_of.values() if (task["NodeID"], task["Status"]["State"]) == (node_id, "running")
         )
-        return {task["ID"]: {"service": task["Name"], "cpus": 0, "memory_bytes": 0} for task in own}
+        return {task["ID"]: task["Name"] for task in own}
 
     def _run_job(self, key, script, arguments, env, name):
         """Returns the exit code."""

@@ -10,7 +10,12 @@ from bootstrap.agent.backups.stored import CONFIGS
 from bootstrap.agent.commands import data
 from bootstrap.agent.engine.api import encode
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.stacks.moved import with_replicas
+from bootstrap.agent.stacks.stopped import with_stop
 from tests.agent.backups.swarm import DAY, DB, FILES, HALF, ITEMS, SHOP, VALUES, Swarm, item, read_job, service
+from tests.fakes.machine_report import machine_report
+
+SLOW = service("shop_web", FILES, {"Replicated": {"Replicas": 2}}, StopGracePeriod=120 * 10**9)
 
 
 @pytest.fixture
@@ -22,7 +27,7 @@ def swarm():
 @pytest.fixture
 def slow():
     """Its tasks need two minutes to stop. It has no global service, whose tasks swarm would keep listing."""
-    swarm = Swarm((SHOP[0], SHOP[2])).configure().settle()
+    swarm = Swarm((SLOW, SHOP[2])).configure().settle()
     swarm.grace = 120
     return swarm
 
@@ -50,33 +55,72 @@ def test_a_restore_waits_for_tasks_that_stop_slowly_on_a_node_without_reports(sl
     assert (slow.overlaps, slow.running()) == (set(), {"shop_web", DB})
 
 
-def test_a_backup_waits_for_a_task_that_swarm_has_forgotten(slow):
-    wait = slow.clock.meanwhile
+def forget_stopping_tasks(swarm, meanwhile=lambda: None):
+    """As after an election. `meanwhile` runs for as long as they stop."""
+    wait = swarm.clock.meanwhile
 
-    def write_once():
-        for key in slow.stopping.keys() - slow.forgotten:
-            slow._store("services", slow.objects["services"][key]["Spec"], key)
+    def forget():
         wait()
+        swarm.forgotten.update(swarm.stopping)
+        if swarm.stopping and "shop_web" in swarm.running():
+            meanwhile()
 
-    slow.clock.meanwhile = write_once
+    swarm.clock.meanwhile = forget
+
+
+def test_a_backup_waits_for_a_task_that_swarm_has_forgotten(slow):
+    forget_stopping_tasks(slow)
 
     assert slow.finish(slow.ask("backup", FILES))["snapshot"]["state"] == "good"
     assert (slow.overlaps, slow.running()) == (set(), {"shop_web", DB})
 
 
-def test_a_leader_without_reports_waits_for_them(slow):
-    wait, gap = slow.clock.meanwhile, iter(range(10))
+@pytest.mark.parametrize("reports", ["missing", "incomplete", "outdated"])
+def test_a_forgotten_task_that_no_report_shows_gets_its_grace_period(slow, reports):
+    def spoil():
+        received, report = slow.inbox._reports.pop("w1")
+        if reports == "incomplete":
+            slow.inbox._reports["w1"] = received, {**report, "containers": None}
+        elif reports == "outdated":
+            slow.inbox._reports["w1"] = min(slow.stopping.values()) - slow.grace, {**report, "containers": {}}
 
-    def lose_tasks_and_reports():
-        wait()
-        if slow.running() == {"shop_web", DB} and slow.stopping and next(gap, None) is not None:
-            slow.forgotten.update(slow.stopping)
-            slow.inbox._reports.clear()
-
-    slow.clock.meanwhile = lose_tasks_and_reports
+    forget_stopping_tasks(slow, spoil)
 
     assert slow.finish(slow.ask("backup", FILES))["snapshot"]["state"] == "good"
-    assert slow.overlaps == set()
+    assert (slow.overlaps, slow.running()) == (set(), {"shop_web", DB})
+
+
+def test_a_silent_node_that_cannot_run_the_services_does_not_keep_them_stopped(slow):
+    slow.grace, began = 5, slow.clock.now()
+    forget_stopping_tasks(slow)
+    wait = slow.clock.meanwhile
+    slow.clock.meanwhile = lambda: (wait(), slow.inbox._reports.pop("m2"))
+
+    assert slow.finish(slow.ask("backup", FILES))["snapshot"]["state"] == "good"
+    assert slow.clock.now() - began < 60
+
+
+def test_a_stop_waits_for_the_container_of_a_removed_service(slow):
+    slow.machine, began = None, slow.clock.now()
+    slow.inbox.put("w1", json.dumps(machine_report(containers={"t1": "removed"})))
+
+    services.stop(slow.context, slow.inbox, ["removed"], FILES, lambda: None, is_urgent=False)
+
+    assert slow.clock.now() - began == 20  # then its last report has expired
+
+
+def test_backups_are_not_turned_off_while_their_tasks_stop(slow):
+    slow.grace = 1000
+    CONFIGS.change(slow, lambda ledger: {**ledger, "stopped": {"shop_web": {"by": FILES, "replicas": 2}}})
+    (web,) = (key for key, raw in slow.objects["services"].items() if raw["Spec"] == SLOW)
+    slow._store("services", with_replicas(with_stop(SLOW), 0), web)
+
+    with pytest.raises(AgentError, match="tasks of shop_web are still stopping"):
+        services.start_all(slow.context)
+
+    slow.clock.sleep(slow.grace)
+    services.start_all(slow.context)
+    assert (slow.specs()[0], slow.running()) == (SLOW, {"shop_web", DB})
 
 
 def test_after_a_timeout_a_service_starts_only_when_its_old_task_has_ended(slow):
@@ -85,7 +129,7 @@ def test_after_a_timeout_a_service_starts_only_when_its_old_task_has_ended(slow)
     assert "cannot stop shop_web" in slow.finish(slow.ask("backup", FILES))["error"]
 
     assert slow.clock.now() >= began + slow.grace
-    assert slow.specs()[0] == SHOP[0]
+    assert slow.specs()[0] == SLOW
 
 
 def test_a_task_that_will_never_start_does_not_delay_a_stop(swarm):

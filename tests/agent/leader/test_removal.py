@@ -7,10 +7,9 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent import ask
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, Refused
-from bootstrap.agent.leader import removal
+from bootstrap.agent.leader import removal, running
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
@@ -43,17 +42,6 @@ def test_drain_waits_until_no_task_runs(cluster: Cluster) -> None:
     nodes.set_availability(cluster.leader.engine, target, "active", hold=False)
     spec = cluster.nodes()["i-04"]["Spec"]
     assert (spec["Availability"], "bootstrap.hold" in spec["Labels"]) == ("active", False)
-
-
-def test_drain_waits_for_a_task_that_only_its_node_knows(cluster, monkeypatch):
-    swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-04")
-    monkeypatch.setattr(ask, "fetch", lambda *_: (0, b'["t1"]'))
-
-    with pytest.raises(AgentError, match="1 tasks still run"):
-        removal.drain(cluster.leader.context, target, 5)
-
-    swarm.tasks.append({"ID": "t1", "NodeID": target, "Status": {"State": "shutdown"}})  # the report is older
-    removal.drain(cluster.leader.context, target, 5)
 
 
 def test_removing_a_worker_twice_succeeds(cluster: Cluster) -> None:
@@ -273,15 +261,15 @@ def test_a_drain_does_not_wait_for_a_node_that_is_down(cluster: Cluster) -> None
 
 
 def test_a_drain_continues_after_an_election(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    count, asked = nodes.running_tasks, list[str]()
+    count, asked = running.read_node_tasks, list[str]()
 
-    def electing(engine: Engine, node: str) -> int:
+    def electing(engine: Engine, node: str) -> list[Any]:
         asked.append(node)
         if len(asked) < 4:
             raise EngineError("rpc error: The swarm does not have a leader")
         return count(engine, node)
 
-    monkeypatch.setattr(nodes, "running_tasks", electing)
+    monkeypatch.setattr(running, "read_node_tasks", electing)
     removal.drain(cluster.leader.context, node_id(cluster, "i-04"), 5)
 
     assert len(asked) == 4
@@ -291,9 +279,9 @@ def test_a_drain_waits_for_a_node_that_returns(cluster: Cluster, monkeypatch: py
     swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-04")
     swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
     cluster.hosts["i-04"].engine.up = False
-    count, asked = nodes.running_tasks, list[str]()
+    count, asked = running.read_node_tasks, list[str]()
 
-    def counted(engine: Engine, node: str) -> int:
+    def counted(engine: Engine, node: str) -> list[Any]:
         asked.append(node)
         if len(asked) == 3:
             cluster.hosts["i-04"].engine.up = True
@@ -301,7 +289,7 @@ def test_a_drain_waits_for_a_node_that_returns(cluster: Cluster, monkeypatch: py
             swarm.tasks.clear()
         return count(engine, node)
 
-    monkeypatch.setattr(nodes, "running_tasks", counted)
+    monkeypatch.setattr(running, "read_node_tasks", counted)
     removal.drain(cluster.leader.context, target, 30)
     assert len(asked) == 5
 
@@ -310,10 +298,10 @@ def test_a_drain_ends_if_the_node_is_removed_meanwhile(cluster: Cluster, monkeyp
     """The leader removes nodes whose machine its group terminates."""
     target = node_id(cluster, "i-04")
 
-    def gone(_engine: Engine, _node: str) -> int:
+    def gone(_engine: Engine, _node: str) -> list[Any]:
         raise EngineError("node not found", status=404)
 
-    monkeypatch.setattr(nodes, "running_tasks", gone)
+    monkeypatch.setattr(running, "read_node_tasks", gone)
     removal.drain(cluster.leader.context, target, 5)
 
 

@@ -79,10 +79,16 @@ def test_a_report_that_would_be_too_large_is_sent_without_the_usage_of_its_tasks
     assert json.loads(encode(machine_report(tasks=tasks, faults=["disk_full"]))) == machine_report(faults=["disk_full"])
 
 
-def test_the_report_of_an_older_agent_has_no_stalled_loops():
-    inbox = Inbox()
-    inbox.put("w1", json.dumps({key: value for key, value in machine_report().items() if key != "loops"}).encode())
-    assert inbox.list_stalled("w1") == []
+def test_a_large_report_loses_its_containers_first():
+    tasks = {f"t{number}": {"service": "s" * 150, "cpus": 0, "memory_bytes": 0} for number in range(500)}
+    report = machine_report(tasks=tasks, containers=dict.fromkeys(tasks, "s" * 150))
+    assert json.loads(encode(report)) == {**report, "containers": None}
+
+
+def test_the_report_of_an_older_agent_has_no_stalled_loops_and_does_not_list_containers():
+    inbox, new = Inbox(), ("loops", "containers")
+    inbox.put("w1", json.dumps({key: value for key, value in machine_report().items() if key not in new}).encode())
+    assert (inbox.list_stalled("w1"), inbox.read_containers("w1")["age_s"]) == ([], None)
 
 
 @pytest.mark.parametrize(("is_listening", "states"), [(True, ["silent"]), (False, [])])

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 from types import SimpleNamespace
 
 import pytest
@@ -212,6 +213,32 @@ def test_a_running_task_is_measured_without_the_engine(node, version):
     assert (watch.killed_in, node.requests, watch.volumes) == (["web"], 0, {"web": False})
     node.time += 3600
     assert updated(watch).killed_in == []
+
+
+def test_a_container_is_reported_from_its_start_to_its_end_without_a_change_of_its_task(node):
+    node.set_task("t1", "created")
+    watch, state = updated(TaskWatch(node)), node.containers["ct1"]["State"]
+    assert watch.containers == {}
+    node.write("proc/7/cgroup", "")
+    state["Status"] = "running"
+    assert (updated(watch).containers, watch.running) == ({"t1": "web"}, {})
+    shutil.rmtree(node.root / "proc/7")
+    state["Status"] = "exited"
+    assert updated(watch).containers == {}
+
+
+def test_no_containers_are_reported_until_the_engine_has_listed_them(node, monkeypatch):
+    watch = TaskWatch(node)
+    assert watch.containers is None
+    assert updated(watch).containers == {}
+    node.set_task("t1", "running")
+    with monkeypatch.context() as patch:
+        patch.setattr(node, "details", None)
+        patch.setattr(node, "labelled", lambda *_, **__: node.info())
+        with pytest.raises(EngineError):
+            updated(watch)
+    assert watch.containers is None
+    assert updated(watch).containers == {"t1": "web"}
 
 
 def test_an_anonymous_volume_is_reported_once_it_has_a_file(node):

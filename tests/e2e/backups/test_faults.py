@@ -10,7 +10,6 @@ from contextlib import contextmanager
 
 import pytest
 
-from bootstrap.agent.protocol.machine import REPORT_INTERVAL
 from tests.e2e import overlay
 from tests.e2e.backups import rig
 from tests.e2e.chat import chat_for
@@ -301,7 +300,6 @@ def test_backups_and_drains_wait_for_tasks_that_stop_slowly(create):
     assert cluster.in_volume("copy", "cat log") == "closed\nclosed"
 
     eventually("started services", lambda: cluster.running() == ALL)
-    time.sleep(2 * REPORT_INTERVAL)  # a node reports a task once it has measured it
     forget = "docker service scale -d notes_web=0 && sleep 1 && docker service update -d --label-add a=b notes_web"
     face.ssh(face.leader(), "sh", "-c", forget)
     face.json("drain", cluster.node.hostname)
