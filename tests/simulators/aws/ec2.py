@@ -98,11 +98,14 @@ def offerings(original: Any, self: Any, location_type: str | None = None, filter
     ]
 
 
-@replaces(RegionsAndZonesBackend, "describe_regions", closes="every region is enabled")
+@replaces(RegionsAndZonesBackend, "describe_regions", closes="no region can be enabled")
 def describe_regions(original: Any, self: Any, region_names: list[str] | None = None) -> list[Any]:
     disabled = current().allowance.disabled
-    regions = original(self, region_names)
-    return [Region(one.name, one.endpoint, "not-opted-in") if one.name in disabled else one for one in regions]
+    enabled = {"opt-in-not-required": "opt-in-not-required", "not-opted-in": "opted-in"}
+    return [
+        Region(one.name, one.endpoint, "not-opted-in" if one.name in disabled else enabled[one.opt_in_status])
+        for one in original(self, region_names)
+    ]
 
 
 def forget_terminated(region: str) -> None:

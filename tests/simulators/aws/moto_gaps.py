@@ -272,7 +272,7 @@ def _withheld(aws: Sketch, cloud: Cloud) -> None:
     assert sorted(one["Location"] for one in found) == [f"{REGION}a", f"{REGION}c"]
 
 
-@gap("every region is enabled")
+@gap("no region can be enabled")
 def _disabled(aws: Sketch, cloud: Cloud) -> None:
     cloud.allowance.disabled = ("af-south-1",)
     regions = aws.ec2.describe_regions(AllRegions=True)["Regions"]
