@@ -116,12 +116,12 @@ def test_a_websocket_survives_a_new_site(sites):
 
 def test_certificates_survive_the_loss_of_their_node(sites):
     sites.await_copy()
-    (node,) = sites.tasks(CERTS).values()
+    ((task, node),) = sites.tasks(CERTS).items()
     before = sites.face.healthy()["https"]
     serial, issued = sites.get(sites.entries()[0], SHOP).serial, sites.authority.issued()
 
     sites.face.run("local", "wipe", str(sites.face.file), node)
-    eventually("another task", lambda: set(sites.tasks(CERTS).values()) - {node})
+    eventually("another task", lambda: sites.tasks(CERTS).keys() - {task})  # the empty machine has the same hostname
     sites.face.healthy(300)
     sites.authority.point([SHOP, "www.example.test"], sites.entries())
 
