@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from bootstrap.agent.protocol import requests, verbs
@@ -72,6 +72,17 @@ def describe_closed_ports(view: View, names: Sequence[str], coming: Iterable[Por
     shown = ", ".join(f"{number}/{protocol}" for number, protocol in in_mesh)
     sentence = f"while its engine restarts, the routing mesh's ports {shown} are closed on this node"
     return [(name, sentence) for name in names] if in_mesh else []
+
+
+def describe_unreported(view: View, node_ids: Collection[str]) -> list[str]:
+    """A warning for each of these nodes on which only time can show that containers have ended."""
+    asked = (node for node in view.nodes if node["id"] in node_ids and node["state"] != "down")
+    return [
+        f"{node['hostname']} sends no reports, so the end of its containers is only estimated from their `stop_grace_period`; "
+        f"`bootstrap ssh FILE {node['hostname']} -- docker ps` shows whether one still stops"
+        for node in asked
+        if node["id"] not in view.swarm["machines"]
+    ]
 
 
 def report_interrupted(answer: Emptied, node: str, say: Callable[[str], None]) -> None:

@@ -10,6 +10,7 @@ import pytest
 from bootstrap.agent import ask
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import removal
+from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks import previous
 from bootstrap.agent.stacks.moved import as_deployed
 from bootstrap.agent.swarm import nodes
@@ -28,8 +29,10 @@ def reported_volumes(monkeypatch):
     monkeypatch.setattr(Moving, "newest", None)
 
     def fetch(_version, argv, _path):
-        return 0, json.dumps(Moving.newest.list_volumes() if argv[0] == "reported-volumes" else [])
+        return 0, json.dumps(Moving.newest.list_volumes() if argv[0] == "reported-volumes" else empty)
 
+    empty = {"services": {}, "age_s": 0}
+    monkeypatch.setattr(INBOX, "read_containers", lambda _: empty)
     monkeypatch.setattr(ask, "fetch", fetch)
 
 

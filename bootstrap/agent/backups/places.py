@@ -9,12 +9,14 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader.workload import PRESENT, facts_of
 from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.https import PROXY
-from bootstrap.agent.protocol.names import LABEL_DISK
+from bootstrap.agent.protocol.machine import MachineReport
+from bootstrap.agent.protocol.names import JOB_PREFIXES, LABEL_DISK
 from bootstrap.agent.stacks.mounts import is_on_node
 from bootstrap.agent.stacks.record import read_deployed
 from bootstrap.agent.stacks.stopped import without_stop
+from bootstrap.agent.swarm.services import list_services
 from bootstrap.agent.swarm.specs import Spec, Template, stack_of, template_of
-from bootstrap.agent.swarm.tasks import Task, list_tasks
+from bootstrap.agent.swarm.tasks import Task, list_tasks, read_node_tasks
 
 from .stored import Place
 
@@ -35,6 +37,16 @@ def _find_mount(template: Template, volume: str) -> Spec | None:
 
 def find_users(specs: Iterable[Spec], volume: str) -> list[Spec]:
     return [spec for spec in specs if _find_mount(template_of(spec), volume)]
+
+
+def list_mounting(engine: Engine, node: str, report: MachineReport | None, volume: str) -> set[str]:
+    """The services with a container on this node that has the volume. The task of a removed one gives only its ID."""
+    reported = {name for name, volumes in (report["volumes_created"] if report else {}).items() if volume in volumes}
+    tasks = [task for task in read_node_tasks(engine, node) if task.state in ("starting", "running")]
+    ids = {task.service_id for task in tasks if _find_mount(task.template, volume)}
+    services = {service.id: service for service in list_services(engine)} if ids else {}
+    listed = (services[key].name if key in services else key for key in ids)
+    return {name for name in (*reported, *listed) if not name.startswith(JOB_PREFIXES)}
 
 
 def find_clients(specs: Sequence[Spec], database: str, named: list[str] | None) -> list[Spec]:

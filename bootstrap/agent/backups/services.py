@@ -13,7 +13,7 @@ from typing import Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.leader.running import is_current, list_uncertain
+from bootstrap.agent.leader.running import UNREPORTED, is_current, measure_stop
 from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.stacks import writes
 from bootstrap.agent.stacks.moved import DONE, Move, as_deployed, is_overtaken, read_move, with_replicas
@@ -26,7 +26,7 @@ from bootstrap.agent.swarm.tasks import list_tasks
 
 from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
 
-_STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
+STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
 _UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
 _PLACING_TIMEOUT = 3.0  # seconds in which swarm finds nodes for new tasks
 _BACKUP_TIMEOUT = 60.0  # seconds for which `up` waits for a backup, or for the tasks that one has stopped
@@ -77,6 +77,7 @@ def stop(
         if not updates and not is_urgent:
             _require_updated(running)
         if running and not updates and not any(read_move(service.spec) for service in running):
+            _require_reports(engine, inbox, running)
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
                 _write(context, service, with_replicas(with_stop(service.spec), 0))
@@ -85,10 +86,10 @@ def stop(
             not running and not _has_containers(context, inbox, names, services, stopped) and _finish(context, services)
         ):
             return
-        if waited >= _STOP_TIMEOUT:
+        if waited >= STOP_TIMEOUT:
             fix = "`bootstrap status FILE --services` shows their tasks, and `bootstrap doctor FILE` any node that sends no reports"
             raise AgentError(
-                f"cannot stop {', '.join(sorted(names))} within {_STOP_TIMEOUT:g} s", fix=fix, code="not_stopped"
+                f"cannot stop {', '.join(sorted(names))} within {STOP_TIMEOUT:g} s", fix=fix, code="not_stopped"
             )
         context.clock.sleep(0.5)
 
@@ -116,10 +117,25 @@ def _has_containers(
         reported, waited = inbox.read_containers(node["ID"]), context.clock.now() - stopped
         if any(name in names for name in reported["services"].values()):
             return True
-        is_known = is_current(reported, waited) or nodes.parse(node).state == "down"
-        if not is_known and list_uncertain(context, services, node, waited):
+        if not is_current(reported, waited) and waited < _measure_stops(services, node):
             return True
     return False
+
+
+def _measure_stops(services: list[Service], node: Spec) -> float:
+    """A node that is down cannot confirm the end of its tasks, so it does not count."""
+    is_down = nodes.parse(node).state == "down"
+    return max((measure_stop(service, node) for service in services if not is_down), default=0.0)
+
+
+def _require_reports(engine: Engine, inbox: Inbox, services: list[Service]) -> None:
+    """No service is stopped if the wait for a node without reports would certainly time out."""
+    for node in engine.nodes():
+        if inbox.read_containers(node["ID"])["age_s"] is None and _measure_stops(services, node) >= STOP_TIMEOUT:
+            what = (
+                f"{nodes.parse(node).hostname} has not reported its containers ({UNREPORTED}), so no service is stopped"
+            )
+            raise AgentError(what, fix="`bootstrap doctor FILE` shows the cause", code="not_stopped")
 
 
 def _finish(context: Context, services: list[Service]) -> bool:

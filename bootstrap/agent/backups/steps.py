@@ -86,7 +86,9 @@ class Steps:
         while (report := self.inbox.get(node)) is None or report is last:
             if self.context.clock.now() >= end:
                 what = f"{failures.read_hostnames(self.engine).get(node, node)} sends no reports to the leader"
-                raise AgentError(what, fix=f"start it, or let it reach TCP {REPORT_PORT} of the managers", code=code)
+                raise AgentError(
+                    what, fix=f"start it and its agent, or let it reach TCP {REPORT_PORT} of the managers", code=code
+                )
             self.context.clock.sleep(0.25)
             self.check()
         return report
@@ -110,9 +112,22 @@ class Steps:
         return self.run["place"]
 
     def stop(self, specs: list[Spec]) -> None:
+        if self.item["kind"] == VOLUME:
+            self._await_former_users({spec["Name"] for spec in specs})
         names = services.list_unfinished(self.engine, [spec["Name"] for spec in specs])
         services.stop(self.context, self.inbox, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
         self._kept_stopped = names
+
+    def _await_former_users(self, users: set[str]) -> None:
+        """A container outlasts the removal of its service, and an update that takes the volume away."""
+        node, end = self.run["place"]["node"], self.context.clock.now() + services.STOP_TIMEOUT
+        while former := places.list_mounting(self.engine, node, self.inbox.get(node), self.name) - users:
+            if self.context.clock.now() >= end:
+                what = f"a container of {min(former)} still uses the volume, although that service does not have it any more"
+                fix = f"`bootstrap ssh FILE {node} -- docker ps --filter volume={self.name}` shows it"
+                raise AgentError(what, fix=fix, code="not_stopped")
+            self.context.clock.sleep(1)
+            self.check()
 
     def refuse_anonymous(self, specs: list[Spec], fix: str) -> None:
         """Swarm deletes the anonymous volumes of a task that it stops. An image can declare them, so only its node knows."""

@@ -216,12 +216,13 @@ def wait(context: Context, run_id: str) -> Progress:
                 "the managers do not know the request any more", fix="run the same command again", code="unknown_run"
             )
         if is_over:
-            return {"result": None, "doing": _describe_work(context, ledger["active"], run_id)}
+            return {"result": None, "doing": _describe_work(context, ledger, run_id)}
         context.clock.sleep(0.2)
 
 
-def _describe_work(context: Context, active: Run | None, run_id: str) -> str:
+def _describe_work(context: Context, ledger: Ledger, run_id: str) -> str:
     """Empty if the leader has not begun any run."""
+    active = ledger["active"]
     if active is None or active["id"] != run_id:
         return (
             f"waiting for the {active['kind']} of {active['name'] if active['kind'] in (BACKUP, TEST) else 'the repository'}"
@@ -234,5 +235,7 @@ def _describe_work(context: Context, active: Run | None, run_id: str) -> str:
         return "waiting for its services" if active["kind"] != TEST else "checking the room on its node"
     tasks = list_tasks(context.engine, job.id)
     step = job.name.split("-")[3]
+    if step == "list" and ledger["stopped"]:
+        return "waiting for its services"
     reasons = [failures.read_reason(context.engine, task) for task in tasks[:1] if step != "server"]
     return ": ".join(filter(None, [_STEPS.get(step, "working"), *reasons]))

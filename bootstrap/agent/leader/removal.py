@@ -45,7 +45,7 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False) ->
             return answer
         if context.clock.now() >= end:
             fix = f"run `bootstrap ssh FILE {node_id} -- docker ps` to see which tasks do not stop, or allow more time with `timeouts.drain`"
-            what = f"{left} after {timeout:g} s"
+            what = f"after {timeout:g} s, {left}"
             raise AgentError(what, where=node_id, fix=fix, code="drain_timeout")
         context.clock.sleep(1)
 

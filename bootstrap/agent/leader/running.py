@@ -9,7 +9,6 @@ Then only their node reports them. Without such a report, only the end of their 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
 from typing import Callable
 
 from bootstrap.agent import ask
@@ -17,6 +16,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.machine import REPORT_PORT, UNLISTED, Containers
 from bootstrap.agent.reports.inbox import INBOX
+from bootstrap.agent.stacks.moved import without_move
 from bootstrap.agent.stacks.stopped import without_stop
 from bootstrap.agent.swarm.services import Service, list_services
 from bootstrap.agent.swarm.specs import Spec, template_of
@@ -27,7 +27,7 @@ from .workload import facts_of
 
 _START_TIME = 2.0  # seconds in which a node learns of a stop, and completes the start of a container
 _KILL_TIME = 10.0  # seconds beside the grace period: the engine waits 2 s before the signal, and the kill takes time
-_UNREPORTED = f"its agent is not running or too old, or it cannot reach TCP {REPORT_PORT} of the managers"
+UNREPORTED = f"its agent is not running or too old, or it cannot reach TCP {REPORT_PORT} of the managers"
 
 
 def read_received(_: Context, node_id: str) -> Containers:
@@ -46,15 +46,14 @@ def is_current(reported: Containers, waited: float) -> bool:
     return reported["age_s"] is not None and waited - reported["age_s"] >= _START_TIME
 
 
-def list_uncertain(context: Context, services: Iterable[Service], node: Spec, waited: float) -> list[str]:
-    """Which services can have a forgotten task on this node, since their last write is within their grace period."""
-    now, facts = context.clock.wall(), facts_of(node)
-    return sorted(
-        service.name
-        for service in services
-        if max(waited, now - (parse_stamp(service.changed) or now)) < service.template.grace_period / 1e9 + _KILL_TIME
-        and all_hold(template_of(without_stop(service.spec)).constraints, facts)
-    )
+def measure_stop(service: Service, node: Spec) -> float:
+    """The seconds after a write in which a forgotten task of this service ends on this node; 0 if it cannot be there.
+
+    The task can be of the version before that write.
+    """
+    specs = (without_stop(without_move(spec)) for spec in (service.spec, service.previous_spec) if spec)
+    possible = (template for template in map(template_of, specs) if all_hold(template.constraints, facts_of(node)))
+    return max((template.grace_period / 1e9 + _KILL_TIME for template in possible), default=0.0)
 
 
 def describe_running(
@@ -69,9 +68,17 @@ def describe_running(
         return f"{len(forgotten)} tasks still run"
     if is_current(reported, waited):
         return ""
-    names = list_uncertain(context, list_services(engine), engine.request("GET", f"/nodes/{node_id}"), waited)
-    return (
-        f"the node has not reported its containers ({_UNREPORTED}), and one of {names[0]} may still run"
-        if names
-        else ""
-    )
+    name, left = _find_last_stop(context, engine.request("GET", f"/nodes/{node_id}"), waited)
+    if left <= 0:
+        return ""
+    return f"the node has not reported its containers ({UNREPORTED}), so for {left:.0f} s more, one of {name} may still run"
+
+
+def _find_last_stop(context: Context, node: Spec, waited: float) -> tuple[str, float]:
+    """The service whose forgotten task could end last on this node, and in how many seconds."""
+    now = context.clock.wall()
+    left = {
+        service.name: measure_stop(service, node) - max(waited, now - (parse_stamp(service.changed) or now))
+        for service in list_services(context.engine)
+    }
+    return max(left.items(), key=lambda entry: entry[1], default=("", 0.0))

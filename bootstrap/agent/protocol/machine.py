@@ -143,7 +143,7 @@ class MachineReport(MachineState):
     engine_started: str  # its time; empty if that is unknown
     tasks: dict[str, TaskUsage]  # by task ID; this and the next are cut short if the report would be too large
     endings: dict[str, Ending]  # by task ID, for as long as the engine keeps the container
-    # By task ID, the service of each running container, also before it is measured. None if the list would be incomplete.
+    # By task ID, the service of each container that runs or starts. None if the list would be incomplete.
     containers: dict[str, str] | None
     pulls: dict[str, str]  # by service ID: why the engine could not pull its image
     loops: list[StalledLoop]
@@ -157,7 +157,7 @@ class Containers(TypedDict):
     """The running containers in the last report of a node."""
 
     services: dict[str, str]  # by task ID
-    age_s: float | None  # since the report has arrived; None if no recent one lists them
+    age_s: float | None  # since the report has arrived; None if `services` can be incomplete
 
 
 UNLISTED: Containers = {"services": {}, "age_s": None}

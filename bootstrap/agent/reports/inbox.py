@@ -50,8 +50,11 @@ class Inbox:
 
     def read_containers(self, node: str) -> Containers:
         received, report = self._reports.get(node, (0.0, None))
-        services, age = report["containers"] if report else None, self._now() - received
-        return {"services": services, "age_s": age} if services is not None and age < _TTL else UNLISTED
+        if report is None or (age := self._now() - received) >= _TTL:
+            return UNLISTED
+        if report["containers"] is None:
+            return {"services": {task: usage["service"] for task, usage in report["tasks"].items()}, "age_s": None}
+        return {"services": report["containers"], "age_s": age}
 
     def list_stalled(self, node: str) -> list[StalledLoop]:
         """A stalled report loop cannot report itself. A node that has never reported may have a closed port on purpose."""

@@ -1,6 +1,6 @@
 """The tasks of this node: what the running ones use, and why the others have ended.
 
-The engine is asked only after a task has changed. Usage is read from the control groups, which costs it nothing.
+The engine is asked only after a sign of a change. Usage is read from the control groups, which costs it nothing.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ _MAX_TASKS = 500  # this and the next two limits keep a report below its largest
 _MAX_ENDINGS = 40
 _MAX_DETAIL = 160  # characters
 _RELIST_INTERVAL = 120.0  # seconds until the engine is asked without a sign of a change
+_START_TIMEOUT = 60.0  # seconds for which a new container counts as starting; an engine's crash can leave it for good
 _SAMPLES_PER_SECOND = 2  # tasks, which limits the cost if there are many
 _MIN_SAMPLE_INTERVAL = 4.0  # seconds
 _KILL_TTL = 3600.0  # seconds
@@ -55,7 +56,6 @@ class _Container:
         self.created = _date_volumes(context, raw.get("Mounts") or [])
 
     def has_ended(self) -> bool:
-        """The end of a task that swarm has deleted leaves no other sign."""
         return not os.path.exists(self._process)
 
     def find_filled(self) -> str:
@@ -119,6 +119,7 @@ class TaskWatch:
         self._context = context
         self._running: dict[str, _Container] = {}
         self._ended: dict[str, Ending | None] = {}
+        self._created: dict[str, tuple[str, int]] = {}  # containers that have not started: their service and time
         self._stamp = self._listed_stamp = 0
         self._list_due = self._sample_due = 0.0
         self._is_listed = False  # whether the last attempt has succeeded
@@ -139,29 +140,30 @@ class TaskWatch:
             self._sample_due = now + max(_MIN_SAMPLE_INTERVAL, len(self._running) / _SAMPLES_PER_SECOND)
             for container in self._running.values():
                 container.sample()
-        is_changed = stamp != self._listed_stamp
-        if is_changed or now >= self._list_due or any(container.has_ended() for container in self._running.values()):
-            self._is_listed, self._list_due = False, now
-            listed = self._context.engine.labelled("containers/json", _TASK_LABEL, all="1")  # the newest come first
-            self._remember(listed)
-            self._is_listed, self._listed_stamp = True, stamp
-            # A task with a health check does not change when its container starts, so the next call asks again.
-            if not (is_changed and any(container["State"] == "created" for container in listed)):
-                self._list_due = now + _RELIST_INTERVAL
+        if stamp != self._listed_stamp or now >= self._list_due or self._may_have_changed():
+            self._is_listed = False
+            self._list_containers()
+            self._is_listed, self._listed_stamp, self._list_due = True, stamp, now + _RELIST_INTERVAL
 
-    def _remember(self, containers: list[dict[str, Any]]) -> None:
-        running, ended = {}, {}
-        for listed in containers:
+    def _may_have_changed(self) -> bool:
+        """No task changes when a container with a health check starts, or when that of a deleted task ends."""
+        return not self._is_listed or bool(self._created) or any(map(_Container.has_ended, self._running.values()))
+
+    def _list_containers(self) -> None:
+        running, ended, created = {}, {}, {}
+        for listed in self._context.engine.labelled("containers/json", _TASK_LABEL, all="1"):  # the newest come first
             task = listed["Labels"][_TASK_LABEL]
             try:
                 if listed["State"] in ("running", "paused"):
                     running[task] = self._running.get(task) or _Container(self._context, self._inspect(listed))
                 elif listed["State"] == "exited":
                     ended[task] = self._ended[task] if task in self._ended else _explain_end(self._inspect(listed))
+                elif listed["State"] == "created":
+                    created[task] = listed["Labels"].get(SERVICE_LABEL, ""), listed["Created"]
             except EngineError as error:
                 if error.kind != "not_found":
                     raise
-        self._running, self._ended = running, ended
+        self._running, self._ended, self._created = running, ended, created
 
     def _inspect(self, listed: dict[str, Any]) -> Any:
         return self._context.engine.request("GET", f"/containers/{listed['Id']}/json")
@@ -173,8 +175,10 @@ class TaskWatch:
 
     @property
     def containers(self) -> dict[str, str] | None:
-        is_complete = self._is_listed and len(self._running) <= _MAX_TASKS
-        return {task: container.service for task, container in self._running.items()} if is_complete else None
+        since = self._context.clock.wall() - _START_TIMEOUT
+        found = {task: service for task, (service, created) in self._created.items() if created > since}
+        found |= {task: container.service for task, container in self._running.items()}
+        return found if self._is_listed and len(found) <= _MAX_TASKS else None
 
     @property
     def endings(self) -> dict[str, Ending]:

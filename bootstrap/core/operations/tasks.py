@@ -28,7 +28,8 @@ def list_interruptions(session: Session, absences: Sequence[Absence]) -> list[st
     lines = [f"{names}: {sentence}" for names, sentence in moves.describe_interruptions(view, absences)]
     if moves.has_services(view) and not moves.moves_tasks(view):
         lines.append(f"the agents are too old to move tasks first; `bootstrap up {session.cluster.file}` updates them")
-    return lines
+    drained = {node["id"] for absence in absences if not absence.restart for node in absence.nodes}
+    return [*lines, *(moves.describe_unreported(view, drained) if moves.has_services(view) else ())]
 
 
 def list_closed_ports(session: Session, names: Sequence[str]) -> list[str]:

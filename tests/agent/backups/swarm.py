@@ -236,6 +236,8 @@ class Swarm(Engine):
 
     def _end_tasks(self):
         for key, task in self.task_of.items():
+            if key not in self.objects["services"]:
+                continue
             spec = self.objects["services"][key]["Spec"]
             if _is_job(spec) and task["Status"]["State"] == "running":
                 code = self._run_job(key, *read_job(spec))

@@ -100,6 +100,17 @@ def test_a_silent_node_that_cannot_run_the_services_does_not_keep_them_stopped(s
     assert slow.clock.now() - began < 60
 
 
+def test_nothing_is_stopped_if_a_silent_node_would_need_too_long():
+    patient = service("shop_web", FILES, StopGracePeriod=3600 * 10**9)
+    swarm = Swarm((patient, SHOP[2])).configure().settle()
+    swarm.machine = None
+    swarm.clock.sleep(60)
+
+    assert "w1 has not reported its containers" in restore(swarm, delete_anonymous=True)["error"]
+
+    assert (swarm.specs()[0], swarm.stopping) == (patient, {})
+
+
 def test_a_stop_waits_for_the_container_of_a_removed_service(slow):
     slow.machine, began = None, slow.clock.now()
     slow.inbox.put("w1", json.dumps(machine_report(containers={"t1": "removed"})))
@@ -107,6 +118,23 @@ def test_a_stop_waits_for_the_container_of_a_removed_service(slow):
     services.stop(slow.context, slow.inbox, ["removed"], FILES, lambda: None, is_urgent=False)
 
     assert slow.clock.now() - began == 20  # then its last report has expired
+
+
+@pytest.mark.parametrize("source", ["report", "swarm"])
+def test_nothing_is_restored_while_a_removed_service_has_the_volume(slow, source):
+    if source == "report":
+        slow.machine["volumes_created"] = {"shop_jobs": {FILES: 1}}
+    else:
+        task = next(task for task in slow.task_of.values() if task["Name"] == "shop_web")
+        slow.task_of["gone"] = {**task, "ID": "gone", "ServiceID": "gone", "Name": "gone", "DesiredState": "remove"}
+    slow.data[FILES] = "newer"
+
+    assert "still uses the volume" in restore(slow)["error"]
+    assert (slow.data[FILES], slow.stopping) == ("newer", {})
+
+    slow.machine["volumes_created"] = {}
+    slow.task_of.pop("gone", None)
+    assert (restore(slow)["error"], slow.data[FILES]) == ("", "files")
 
 
 def test_backups_are_not_turned_off_while_their_tasks_stop(slow):

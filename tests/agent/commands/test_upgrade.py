@@ -146,7 +146,7 @@ def test_a_service_whose_task_has_ended_does_not_delay_an_upgrade(cluster: Clust
     status = {"RunningTasks": 0, "DesiredTasks": 1}
     service = {"ID": "s", "Spec": {"Name": "migrate", "Mode": {"Replicated": {}}}, "ServiceStatus": status}
     ended = {"NodeID": "n", "Slot": 1, "Status": {"State": "complete"}, "DesiredState": "shutdown"}
-    swarm(cluster).services.append(service)
+    swarm(cluster).services.append({**service, "UpdatedAt": "1970-01-01T00:00:01Z"})
     swarm(cluster).tasks.append(ended)
 
     upgrade.suspend(cluster.leader.context, node_id(cluster, "i-04"), 5)

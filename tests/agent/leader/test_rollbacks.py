@@ -68,15 +68,15 @@ def stop(world, seconds=10):
     world.run(seconds)
 
 
-def stop_and_start(world, seconds=10):
+def stop_and_start(world, seconds=10, tries=1):
     present = world.spec("web")
     stop(world, seconds)
-    assert any(writes.rewrite(world.context, read_web(world), present) for _ in range(2))
+    assert any(writes.rewrite(world.context, read_web(world), present) for _ in range(tries))
     wait(world, 10)
 
 
 def start_while_it_stops(world):
-    stop_and_start(world, 0)
+    stop_and_start(world, 0, tries=2)
 
 
 def drain(world):

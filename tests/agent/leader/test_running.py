@@ -60,8 +60,24 @@ def test_a_reported_container_counts_unless_swarm_knows_its_end(worker, is_liste
     worker.swarm.tasks += [{"ID": "t1", "NodeID": worker.id, "Status": {"State": "shutdown"}}] * is_listed
     worker.speak()
 
-    with nullcontext() if is_listed else pytest.raises(AgentError, match="1 tasks still run after 30 s"):
+    with nullcontext() if is_listed else pytest.raises(AgentError, match="after 30 s, 1 tasks still run"):
         assert worker.time(timeout=30) == 0
+
+
+def test_an_older_agent_shows_a_container_by_its_usage(worker):
+    worker.report = machine_report(containers=None, tasks={"t1": {"service": "removed", "cpus": 0, "memory_bytes": 0}})
+    worker.speak()
+    with pytest.raises(AgentError, match="1 tasks still run"):
+        worker.time(timeout=30)
+
+
+def test_a_forgotten_task_can_be_of_the_previous_version(worker):
+    worker.report = None
+    worker.scale_down()
+    service = worker.swarm.services[0]
+    moved = {"Placement": {"Constraints": [f"node.id!={worker.id}"]}}
+    service |= {"PreviousSpec": service["Spec"], "Spec": {**service["Spec"], "TaskTemplate": moved}}
+    assert worker.time() == pytest.approx(70, abs=1)
 
 
 def test_a_report_from_before_the_drain_does_not_show_an_empty_node(worker):
@@ -93,7 +109,7 @@ def test_without_a_report_a_drain_waits_for_the_grace_period(worker, report, ago
 def test_a_timeout_names_the_missing_report(worker, action):
     worker.report = None
     worker.scale_down()
-    with pytest.raises(AgentError, match=r"TCP 2378 .* one of queue may still run"):
+    with pytest.raises(AgentError, match=r"TCP 2378 .* for (39|40) s more, one of queue may still run"):
         worker.time(action, 30)
 
 

@@ -30,7 +30,7 @@ class Node:
 
     def __init__(self, root):
         self.root, self.paths, self.swarm_dir, self.time = root, Paths(str(root)), str(root / "swarm"), 1000.0
-        self.clock = SimpleNamespace(now=lambda: self.time)
+        self.clock = SimpleNamespace(now=lambda: self.time, wall=lambda: self.time)
         self.engine = self.service = self
         self.rules = {("iptables", "nat"): NAT, ("iptables", "filter"): FORWARD}
         self.arguments, self.options, self.details, self.log, self.containers, self.requests = [], {}, {}, [], {}, 0
@@ -62,7 +62,7 @@ class Node:
     def labelled(self, kind, label, **query):
         self.requests += 1
         return [
-            {"Id": key, "State": raw["State"]["Status"], "Labels": raw["Config"]["Labels"]}
+            {"Id": key, "State": raw["State"]["Status"], "Labels": raw["Config"]["Labels"], "Created": 1000}
             for key, raw in self.containers.items()
         ]
 
@@ -218,7 +218,9 @@ def test_a_running_task_is_measured_without_the_engine(node, version):
 def test_a_container_is_reported_from_its_start_to_its_end_without_a_change_of_its_task(node):
     node.set_task("t1", "created")
     watch, state = updated(TaskWatch(node)), node.containers["ct1"]["State"]
-    assert watch.containers == {}
+    assert watch.containers == {"t1": "web"}
+    node.time += 60
+    assert updated(watch).containers == {}
     node.write("proc/7/cgroup", "")
     state["Status"] = "running"
     assert (updated(watch).containers, watch.running) == ({"t1": "web"}, {})

@@ -14,6 +14,7 @@ from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.view import Silence
 from tests.cli.conftest import document
 from tests.core.formed import after, change, formed
+from tests.fakes.machine_report import machine_state
 from tests.fakes.provider import FakeProvider
 from tests.fakes.world import Thing
 
@@ -228,6 +229,14 @@ def test_a_drain_works_if_the_volumes_cannot_be_read(cluster):
     cluster.world.refuse = "volumes"
 
     assert "it is unknown whether services have data" in cluster.run("drain", "prod-web-1").stderr
+
+
+@pytest.mark.parametrize("is_reported", [True, False])
+def test_a_drain_warns_if_it_cannot_see_the_containers(cluster, is_reported):
+    cluster.world.tasks = {"prod-web-1": 1}
+    cluster.world.reports = {"prod-web-1": machine_state()} if is_reported else {}
+
+    assert ("prod-web-1 sends no reports" in cluster.run("drain", "prod-web-1").stderr) is not is_reported
 
 
 def test_an_up_without_changes_leaves_no_event(cluster):

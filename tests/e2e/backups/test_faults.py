@@ -300,6 +300,26 @@ def test_backups_and_drains_wait_for_tasks_that_stop_slowly(create):
     assert cluster.in_volume("copy", "cat log") == "closed\nclosed"
 
     eventually("started services", lambda: cluster.running() == ALL)
+    late = "trap 'sleep 35; touch /files/late; exit' TERM; sleep inf & wait"
+    create_late = [
+        "docker",
+        "service",
+        "create",
+        "-q",
+        "--name",
+        "late",
+        "--no-resolve-image",
+        "--stop-grace-period",
+        "1m",
+    ]
+    place = ["--constraint", f"node.hostname=={cluster.node.hostname}", "--mount", "src=notes_files,dst=/files"]
+    face.ssh(face.leader(), *create_late, *place, IDLE["image"], "sh", "-c", late)
+    face.ssh(face.leader(), "docker", "service", "rm", "late")
+    cluster.restore("notes_files")
+    time.sleep(10)  # without the wait, it would write now
+    assert cluster.in_volume("notes_files", "ls").split() == ["log"]
+
+    eventually("started services", lambda: cluster.running() == ALL)
     forget = "docker service scale -d notes_web=0 && sleep 1 && docker service update -d --label-add a=b notes_web"
     face.ssh(face.leader(), "sh", "-c", forget)
     face.json("drain", cluster.node.hostname)
