@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-import shutil
-import subprocess
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import (
+    BestAvailableEncryption,
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+)
 from google.auth.credentials import AnonymousCredentials
 
 from bootstrap.cli.root import root
@@ -19,7 +25,6 @@ from bootstrap.model.backups import IMAGE, DataBackups
 from bootstrap.providers.gcp.identity import policies
 from bootstrap.providers.gcp.runner import SshAccess
 from tests.providers.gcp.runs import Project, gcp_cluster
-from tests.remote.sshd import make_key
 from tests.simulators.gcp.project import FakeGcp
 from tests.simulators.gcp.roles import grants, permission
 
@@ -38,8 +43,11 @@ def project():
 
 @pytest.fixture(autouse=True)
 def gcloud(endpoints, tmp_path, monkeypatch):
-    """The script `gcloud`, which is logged in, on a computer without an SSH key. The real program is not on the PATH."""
-    (tmp_path / "ssh-keygen").symlink_to(shutil.which("ssh-keygen"))
+    """The script `gcloud`, which is logged in, on a computer without an SSH key. The real program is not on the PATH.
+
+    `make test` must pass without OpenSSH, and the checks only look whether `ssh-keygen` exists.
+    """
+    (tmp_path / "ssh-keygen").symlink_to("/usr/bin/false")
     for name, value in {"PATH": tmp_path, "HOME": tmp_path, "SHELL": "/bin/sh", "SSH_AUTH_SOCK": ""}.items():
         monkeypatch.setenv(name, str(value))
     monkeypatch.delenv("CLOUDSDK_AUTH_DISABLE_CREDENTIALS")
@@ -60,10 +68,12 @@ def refusal(project, cluster=PROD):
     return f"{found.what}; {found.fix}"
 
 
-def encrypt_key(home):
-    (home / ".ssh").mkdir()
-    key = home / ".ssh/google_compute_engine"
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-a", "1", "-N", "secret", "-f", str(key)], check=True)
+def write_key(home, passphrase=b""):
+    (home / ".ssh").mkdir(exist_ok=True)
+    key, pair = home / ".ssh/google_compute_engine", Ed25519PrivateKey.generate()
+    encryption = BestAvailableEncryption(passphrase) if passphrase else NoEncryption()
+    key.write_bytes(pair.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, encryption))
+    key.with_suffix(".pub").write_bytes(pair.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH))
     return key
 
 
@@ -209,11 +219,10 @@ def test_gcloud_must_be_installed_and_logged_in_unless_it_is_not_used(project, g
 
 
 def test_a_key_with_a_passphrase_is_refused(project, tmp_path):
-    key = encrypt_key(tmp_path)
+    key = write_key(tmp_path, b"secret")
     assert f"ssh-add {key}" in refusal(project)
 
-    key.unlink()
-    make_key(key)
+    write_key(tmp_path)
     assert problems(project) == []
 
 
@@ -223,8 +232,9 @@ def test_a_missing_permission_for_tunnels_is_a_warning(project):
     assert [(one.result, "tunnelResourceAccessor" in one.fix) for one in problems(project)] == [("warn", True)]
 
 
-def test_a_failed_tunnel_has_the_code_of_its_cause(project, gcloud, monkeypatch):
+def test_a_failed_tunnel_has_the_code_of_its_cause(project, gcloud, monkeypatch, tmp_path):
     """G15: a wait ends early for the first two."""
+    write_key(tmp_path)
     project.up(PROD)
     project.gcp.settle(60)
     monkeypatch.setattr(SshAccess, "host_keys", lambda *_: "")
