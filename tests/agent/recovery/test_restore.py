@@ -14,8 +14,7 @@ import pytest
 
 from bootstrap.agent import reconcile, this_node
 from bootstrap.agent.errors import AgentError, Refused
-from bootstrap.agent.member import enter, hooks
-from bootstrap.agent.protocol.names import RAFT_PORT
+from bootstrap.agent.member import hooks
 from bootstrap.agent.recovery import backup, recover, restore
 from bootstrap.agent.store import NO_GENERATION, StoreUnavailable
 from tests.agent.fake_service import with_service
@@ -98,7 +97,7 @@ def test_the_relay_connects_to_the_manager_and_ends(monkeypatch: pytest.MonkeyPa
     calls = []
     monkeypatch.setattr(restore, "_change_address", lambda verb, address: calls.append((verb, address)))
     with socket.create_server(("127.0.0.1", 0)) as manager:
-        monkeypatch.setattr(enter, "PORT", manager.getsockname()[1])
+        monkeypatch.setattr(restore, "RAFT_PORT", manager.getsockname()[1])
 
         def answer() -> None:
             peer, _ = manager.accept()
@@ -107,11 +106,11 @@ def test_the_relay_connects_to_the_manager_and_ends(monkeypatch: pytest.MonkeyPa
 
         threading.Thread(target=answer, daemon=True).start()
         relay = restore.relayed("127.0.0.2", "127.0.0.1")
-        with relay, socket.create_connection(("127.0.0.2", RAFT_PORT), 30) as peer:
+        with relay, socket.create_connection(("127.0.0.2", restore.RAFT_PORT), 30) as peer:
             peer.sendall(b"raft")
             assert peer.recv(10) == b"RAFT"
         with pytest.raises(ConnectionRefusedError):
-            socket.create_connection(("127.0.0.2", RAFT_PORT), 30)
+            socket.create_connection(("127.0.0.2", restore.RAFT_PORT), 30)
 
     assert calls == [("add", "127.0.0.2"), ("del", "127.0.0.2")]
 
