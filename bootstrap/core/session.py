@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import asdict, dataclass, field, replace
@@ -50,6 +51,7 @@ from bootstrap.providers.base import (
 )
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
+from bootstrap.swarm.containers import find_silent
 from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
@@ -292,10 +294,12 @@ class Session:
 
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
-        arguments = (node_id, "--hold", "--timeout", f"{timeout:g}")
-        report_interrupted(
-            self.ask().agent.call(verbs.DRAIN, *arguments, timeout=timeout + ANSWER_MARGIN), node_id, self.say
-        )
+        arguments, began = (node_id, "--hold", "--timeout", f"{timeout:g}"), time.monotonic()
+        view = self.ask()
+        answer = view.agent.call(verbs.DRAIN, *arguments, timeout=timeout + ANSWER_MARGIN)
+        report_interrupted(answer, node_id, self.say)
+        if answer.get("unconfirmed"):
+            find_silent(self.provider, view.nodes)[node_id].await_empty(began, timeout)
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""

@@ -75,11 +75,10 @@ def describe_closed_ports(view: View, names: Sequence[str], coming: Iterable[Por
 
 
 def describe_unreported(view: View, node_ids: Collection[str]) -> list[str]:
-    """A warning for each of these nodes on which only time can show that containers have ended."""
+    """A warning for each of these nodes on which the managers cannot see containers end."""
     asked = (node for node in view.nodes if node["id"] in node_ids and node["state"] != "down")
     return [
-        f"{node['hostname']} sends no reports, so the end of its containers is only estimated from their `stop_grace_period`; "
-        f"`bootstrap ssh FILE {node['hostname']} -- docker ps` shows whether one still stops"
+        f"{node['hostname']} sends no reports, so its drain can take as long as the longest `stop_grace_period`"
         for node in asked
         if node["id"] not in view.swarm["machines"]
     ]

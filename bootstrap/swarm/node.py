@@ -9,15 +9,18 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar
 
 from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, Replacement, Timer, timer
 from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_POOL
 from bootstrap.agent.protocol.report import NodeReport
 from bootstrap.agent.protocol.text import format_stamp
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import EXIT_USAGE, BootstrapError, LockedError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import OnlyDeleted, Resource
-from bootstrap.providers.base import Instance
+from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent
+from bootstrap.remote.runner import CommandFailed
+from bootstrap.swarm.containers import SilentNode
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
@@ -41,6 +44,7 @@ class Node(OnlyDeleted):
     margin: float = field(compare=False, repr=False, kw_only=True)  # seconds that the agent may need after the drain
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
+    direct: SilentNode | None = field(default=None, compare=False, repr=False, kw_only=True)  # if it has a machine
 
     @property
     def asks_itself(self) -> bool:
@@ -56,10 +60,33 @@ class Node(OnlyDeleted):
                 fix="repair the other managers, see `bootstrap status`; then run the same command again",
                 code="guard",
             )
-        answer = self.agent.call(verbs.REMOVE, self.id, "--timeout", str(self.drain), timeout=self.drain + self.margin)
-        report_interrupted(answer, self.name, self.say)
+        began = time.monotonic()
+        answer = self._remove(if_confirmed=self.direct is not None)
+        if self.direct and answer.get("unconfirmed"):
+            self._await_empty(self.direct, began)
+            answer = self._remove(if_confirmed=False)
         if answer.get("emptied") is False:
             self.say(f"{self.name}: removed with running tasks, because they did not end within {self.drain} s")
+
+    def _remove(self, *, if_confirmed: bool) -> Emptied:
+        options = ("--timeout", str(self.drain), *["--if-confirmed"] * if_confirmed)
+        try:
+            answer = self.agent.call(verbs.REMOVE, self.id, *options, timeout=self.drain + self.margin)
+        except CommandFailed as error:
+            if not if_confirmed or error.result.code != EXIT_USAGE:
+                raise
+            return self._remove(if_confirmed=False)  # an older agent lacks the option
+        report_interrupted(answer, self.name, self.say)
+        return answer
+
+    def _await_empty(self, direct: SilentNode, began: float) -> None:
+        """A broken machine must remain replaceable, so it is removed in any case."""
+        try:
+            direct.await_empty(began, self.drain)
+        except LockedError:
+            raise
+        except BootstrapError as error:
+            self.say(f"warning: {self.name}: {error.what}; it is removed all the same")
 
 
 @dataclass(frozen=True)
@@ -109,8 +136,9 @@ def _is_matched(node: NodeReport) -> bool:
 
 
 def leaving_nodes(
-    cluster: Cluster, view: View, hosts: Mapping[str, Leaving], say: Callable[[str], None], behind: tuple[str, ...] = ()
-) -> list[Node]:
+    cluster: Cluster, provider: Provider, view: View, hosts: Mapping[str, Leaving], say: Callable[[str], None], *,
+    behind: tuple[str, ...] = (),
+) -> list[Node]:  # fmt: skip
     """Return the nodes of these machines. Managers depend on each other, and all nodes on the changes in `behind`.
 
     A node is removed after its group's size is reduced, so that the machine does not join again, and before its machine
@@ -137,6 +165,7 @@ def leaving_nodes(
             margin=_margin(view),
             agent=view.agent,
             say=say,
+            direct=SilentNode(machine.host.name, machine.instance, provider),
             depends=(machine.host.key, *machine.host.after, *behind, *chain),
         )
         resources.append(resource)

@@ -51,7 +51,6 @@ def test_a_restore_names_what_it_overwrites_and_asks_for_the_clusters_name(shop,
 
     assert "will overwrite all files of the volume shop_files" in result.stderr
     assert "these services are stopped meanwhile: shop_scan, shop_web" in result.stderr
-    assert "sends no reports, so the end of its containers is only estimated" in result.stderr
     assert (result.exit_code == 0, swarm.settle().data[FILES], swarm.specs()) == (answer == "prod", content, SHOP)
 
 

@@ -21,6 +21,7 @@ from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers.base import Instance, LockInfo, SshTarget
 from bootstrap.providers.local.group import Slot, all_slots, at_places, refilled, wanted_groups
 from bootstrap.remote.runner import Result, Terminal
+from bootstrap.swarm.containers import LIST_COMMAND
 from bootstrap.userdata.agent_zip import agent_version
 from tests.fakes.report import report
 
@@ -53,6 +54,8 @@ class World:
     domain: str = ""  # that the image adds to each hostname, such as `.ec2.internal`
     mute: set[str] = field(default_factory=set)  # hostnames whose agent does not report its status
     emptied: bool = True  # whether drained tasks end in time
+    # By the hostname of a node without reports: what each `docker ps` prints there. The last output stays.
+    silent: dict[str, list[str]] = field(default_factory=dict)
     trail: list[dict[str, Any]] = field(default_factory=list)
     store: bool = True  # whether the audit trail can be stored
     lock: LockInfo | None = None  # the lock of another run
@@ -186,6 +189,9 @@ class FakeRunner:
     hostname: str
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
+        if argv == LIST_COMMAND and self.hostname not in self.world.unreachable:
+            outputs = self.world.silent[self.hostname]
+            return Result(0, outputs.pop(0) if len(outputs) > 1 else outputs[0])
         given = json.loads(stdin or "{}")
         sent = "agent" in given  # with the command
         verb, *rest = [part for part in argv[4 if sent else 3 :] if part != "--json"]
@@ -220,9 +226,11 @@ class FakeRunner:
             return self._describe_tasks(verb, document)
         if verb == "backup":
             return self._back_up(rest, document)
-        if verb in {"drain", "activate"}:
+        is_kept = "--if-confirmed" in rest and rest[0][2:] in world.silent
+        if verb in {"drain", "activate"} or is_kept:
             held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
-            return world.mark(rest[0], "drain" if verb == "drain" else "active", held)
+            world.mark(rest[0], "active" if verb == "activate" else "drain", held)
+            return {"unconfirmed": True} if verb != "activate" and rest[0][2:] in world.silent else {}
         return self._change(verb, rest, document)
 
     def _describe_tasks(self, verb: str, document: dict[str, Any]) -> dict[str, Any]:

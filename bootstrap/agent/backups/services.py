@@ -13,18 +13,16 @@ from typing import Callable
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
-from bootstrap.agent.leader.running import UNREPORTED, is_current, measure_stop
-from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.stacks import writes
 from bootstrap.agent.stacks.moved import DONE, Move, as_deployed, is_overtaken, read_move, with_replicas
 from bootstrap.agent.stacks.stopped import has_live_tasks, is_kept_stopped, is_stopped, with_stop, without_stop
 from bootstrap.agent.stacks.tasks import find_complete
-from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.services import Service, find_service, list_services
 from bootstrap.agent.swarm.specs import Spec, replicas_of
 from bootstrap.agent.swarm.tasks import list_tasks
 
 from .stored import CONFIGS, Ledger, Stopped, find_overwritten, list_missing
+from .witnesses import Witnesses
 
 STOP_TIMEOUT = 900.0  # seconds, for an update or a move to end, and then for the tasks
 _UPDATE_TIMEOUT = 60.0  # seconds after which a restore stops a service in the middle of an update
@@ -61,14 +59,19 @@ def _has_completed(engine: Engine, service: Service) -> bool:
 
 
 def stop(
-    context: Context, inbox: Inbox, names: Collection[str], by: str, check: Callable[[], None], *, is_urgent: bool
+    context: Context,
+    witnesses: Witnesses,
+    names: Collection[str],
+    by: str,
+    check: Callable[[], None],
+    *,
+    is_urgent: bool,
 ) -> None:
     """Return when their tasks have ended. `check` raises an error if this run must not continue.
 
     After a stop, all tasks have the new version. So a service whose update has not ended is only stopped if `is_urgent`.
     """
     engine, began = context.engine, context.clock.now()
-    stopped = began
     while True:
         services, waited = _read(engine, names), context.clock.now() - began
         check()
@@ -76,22 +79,26 @@ def stop(
         updates = waited < _UPDATE_TIMEOUT and any(service.is_updating for service in running)
         if not updates and not is_urgent:
             _require_updated(running)
-        if running and not updates and not any(read_move(service.spec) for service in running):
-            _require_reports(engine, inbox, running)
+        is_steady = not updates and not any(read_move(service.spec) for service in running)
+        if running and is_steady and witnesses.are_ready(running):
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
                 _write(context, service, with_replicas(with_stop(service.spec), 0))
-            stopped = context.clock.now()
-        elif (
-            not running and not _has_containers(context, inbox, names, services, stopped) and _finish(context, services)
-        ):
+            witnesses.begin()
+        elif not running and not witnesses.see_containers(names, services) and _finish(context, services):
             return
         if waited >= STOP_TIMEOUT:
-            fix = "`bootstrap status FILE --services` shows their tasks, and `bootstrap doctor FILE` any node that sends no reports"
-            raise AgentError(
-                f"cannot stop {', '.join(sorted(names))} within {STOP_TIMEOUT:g} s", fix=fix, code="not_stopped"
-            )
+            raise _explain_timeout(names, witnesses.silent.values())
         context.clock.sleep(0.5)
+
+
+def _explain_timeout(names: Collection[str], silent: Collection[str]) -> AgentError:
+    what = f"cannot stop {', '.join(sorted(names))} within {STOP_TIMEOUT:g} s"
+    fix = "`bootstrap status FILE --services` shows their tasks"
+    if silent:
+        what += f": {min(silent)} sends no reports, and the command line has not seen their containers end there"
+        fix = "run the same command again, and let it run to its end; `bootstrap doctor FILE` shows why reports are missing"
+    return AgentError(what, fix=fix, code="not_stopped")
 
 
 def _require_updated(services: list[Service]) -> None:
@@ -105,37 +112,6 @@ def _with_stopped(services: list[Service], by: str, ledger: Ledger) -> Ledger:
     counted = (service for service in services if service.replicas or service.name not in ledger["stopped"])
     new: dict[str, Stopped] = {service.name: {"by": by, "replicas": service.replicas} for service in counted}
     return {**ledger, "stopped": {**ledger["stopped"], **new}}
-
-
-def _has_containers(
-    context: Context, inbox: Inbox, names: Collection[str], services: list[Service], stopped: float
-) -> bool:
-    """Also those whose tasks swarm has forgotten: see leader/running.py. `names` can include a removed service."""
-    if any(has_live_tasks(context.engine, service) for service in services):
-        return True
-    for node in context.engine.nodes():
-        reported, waited = inbox.read_containers(node["ID"]), context.clock.now() - stopped
-        if any(name in names for name in reported["services"].values()):
-            return True
-        if not is_current(reported, waited) and waited < _measure_stops(services, node):
-            return True
-    return False
-
-
-def _measure_stops(services: list[Service], node: Spec) -> float:
-    """A node that is down cannot confirm the end of its tasks, so it does not count."""
-    is_down = nodes.parse(node).state == "down"
-    return max((measure_stop(service, node) for service in services if not is_down), default=0.0)
-
-
-def _require_reports(engine: Engine, inbox: Inbox, services: list[Service]) -> None:
-    """No service is stopped if the wait for a node without reports would certainly time out."""
-    for node in engine.nodes():
-        if inbox.read_containers(node["ID"])["age_s"] is None and _measure_stops(services, node) >= STOP_TIMEOUT:
-            what = (
-                f"{nodes.parse(node).hostname} has not reported its containers ({UNREPORTED}), so no service is stopped"
-            )
-            raise AgentError(what, fix="`bootstrap doctor FILE` shows the cause", code="not_stopped")
 
 
 def _finish(context: Context, services: list[Service]) -> bool:

@@ -11,7 +11,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.health import repository
 from bootstrap.agent.protocol.backups import RESTORE, VOLUME, Item, Snapshot
-from bootstrap.agent.protocol.machine import REPORT_INTERVAL, REPORT_PORT, MachineReport
+from bootstrap.agent.protocol.machine import REPORT_PORT, MachineReport
 from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.swarm.specs import Spec
 from bootstrap.agent.swarm.tasks import Task, list_tasks
@@ -19,9 +19,9 @@ from bootstrap.agent.swarm.tasks import Task, list_tasks
 from . import failures, jobs, places, scripts, services, templates
 from .databases import DATABASES
 from .stored import CONFIGS, Ledger, Place, Run, Stored, find_record
+from .witnesses import REPORT_TIMEOUT, Witnesses
 
 DUMP_PATIENCE, LOAD_PATIENCE = 30, 600  # seconds for which a database may be starting
-_REPORT_TIMEOUT = 12 * REPORT_INTERVAL  # seconds; the nodes connect to a manager again after its agent has restarted
 _TRANSIENT = ("down", "no_quorum", "unreachable", "out_of_sequence", "not_manager", "locked")  # kinds of EngineError
 
 
@@ -82,7 +82,7 @@ class Steps:
         return self._await_later(node, self.inbox.get(node), code)
 
     def _await_later(self, node: str, last: MachineReport | None, code: str) -> MachineReport:
-        end = self.context.clock.now() + _REPORT_TIMEOUT
+        end = self.context.clock.now() + REPORT_TIMEOUT
         while (report := self.inbox.get(node)) is None or report is last:
             if self.context.clock.now() >= end:
                 what = f"{failures.read_hostnames(self.engine).get(node, node)} sends no reports to the leader"
@@ -112,11 +112,19 @@ class Steps:
         return self.run["place"]
 
     def stop(self, specs: list[Spec]) -> None:
+        self._mark_stopping(True)
         if self.item["kind"] == VOLUME:
             self._await_former_users({spec["Name"] for spec in specs})
         names = services.list_unfinished(self.engine, [spec["Name"] for spec in specs])
-        services.stop(self.context, self.inbox, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
+        if specs:
+            witnesses = Witnesses(self.context, self.inbox, self.run, self.change)
+            services.stop(self.context, witnesses, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
         self._kept_stopped = names
+        self._mark_stopping(False)
+
+    def _mark_stopping(self, is_stopping: bool) -> None:
+        self.run = {**self.run, "stopping": is_stopping, "question": None}
+        self.change(lambda ledger: {**ledger, "active": self.run})
 
     def _await_former_users(self, users: set[str]) -> None:
         """A container outlasts the removal of its service, and an update that takes the volume away."""

@@ -12,9 +12,11 @@ from bootstrap.agent.protocol.backups import (
     DOUBTFUL,
     GOOD,
     SUSPECT,
+    Answer,
     Attempts,
     Item,
     Loaded,
+    Question,
     Request,
     Restoration,
     Result,
@@ -63,6 +65,9 @@ class Run(Request, total=False):
     started: float
     epoch: int  # of the control object
     place: Place
+    stopping: bool  # it waits for the containers of its services
+    question: Question | None  # for the command line: see witnesses.py
+    answer: Answer
 
 
 class Record(Attempts):

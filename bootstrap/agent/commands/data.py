@@ -29,6 +29,7 @@ from bootstrap.agent.protocol.backups import (
     RESTORE,
     TEST,
     VOLUME,
+    Answer,
     Listing,
     Progress,
     Request,
@@ -57,6 +58,15 @@ _STEPS = {
 
 def request_run(context: Context, wanted: Request) -> dict[str, str]:
     return {"run": request(context, wanted)}
+
+
+def answer(context: Context, given: Answer) -> None:
+    """The leader ignores the answer to an earlier question."""
+
+    def edit(ledger: Ledger) -> Ledger:
+        return {**ledger, "active": {**ledger["active"], "answer": given}} if ledger["active"] else ledger
+
+    CONFIGS.change(context.engine, edit)
 
 
 def end_report(context: Context) -> None:
@@ -216,7 +226,8 @@ def wait(context: Context, run_id: str) -> Progress:
                 "the managers do not know the request any more", fix="run the same command again", code="unknown_run"
             )
         if is_over:
-            return {"result": None, "doing": _describe_work(context, ledger, run_id)}
+            question = active.get("question") if (active := ledger["active"]) and active["id"] == run_id else None
+            return {"result": None, "doing": _describe_work(context, ledger, run_id), "question": question}
         context.clock.sleep(0.2)
 
 
@@ -231,11 +242,9 @@ def _describe_work(context: Context, ledger: Ledger, run_id: str) -> str:
         )
     services = list_labelled(context.engine, f"{LABEL_JOB}={run_id}")
     job = max(services, key=lambda service: service.created, default=None)
-    if job is None:
+    if job is None or active.get("stopping"):
         return "waiting for its services" if active["kind"] != TEST else "checking the room on its node"
     tasks = list_tasks(context.engine, job.id)
     step = job.name.split("-")[3]
-    if step == "list" and ledger["stopped"]:
-        return "waiting for its services"
     reasons = [failures.read_reason(context.engine, task) for task in tasks[:1] if step != "server"]
     return ": ".join(filter(None, [_STEPS.get(step, "working"), *reasons]))

@@ -8,7 +8,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain
 from bootstrap.agent.guard import delaying
 from bootstrap.agent.leader import duties, emptying
-from bootstrap.agent.leader.running import describe_running
+from bootstrap.agent.leader.running import Running, find_running
 from bootstrap.agent.protocol.answers import Done, Emptied
 from bootstrap.agent.protocol.names import HOLD_FOR_UPGRADE, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, is_suspended
 from bootstrap.agent.swarm import nodes
@@ -30,9 +30,9 @@ def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
     answer = emptying.empty(context, node_id, end - context.clock.now(), "the node's engine is upgraded")
     nodes.change(context.engine, node_id, _drain)
     drained = context.clock.now()
-    _wait(context, end, lambda: _find_obstacle(context, watch, node_id, drained))
+    left = _wait(context, end, lambda: _find_obstacle(context, watch, node_id, drained))
     nodes.barrier(context.engine, observe(context).node_id)
-    return {"drained": True, **answer}
+    return {"drained": True, **answer, **({"unconfirmed": True} if left.is_estimate else {})}
 
 
 def _drain(spec: dict[str, Any]) -> None:
@@ -64,44 +64,43 @@ def resume(context: Context, node_id: str) -> Done:
     return {"activated": True}
 
 
-def _wait(context: Context, end: float, reason: Callable[[], str]) -> None:
+def _wait(context: Context, end: float, find: Callable[[], Running]) -> Running:
     """Wait until there is no reason to wait any more. Without an answer, as during an election, continue to wait."""
     while True:
         try:
-            why = reason()
+            left = find()
         except RETRYABLE as error:
-            why = explain(error)
-        if not why:
-            return
+            left = Running(explain(error))
+        if not left.why:
+            return left
         if context.clock.now() >= end:
-            raise AgentError(why, fix="see `bootstrap status`, then run the same command again", code="not_ready")
+            raise AgentError(left.why, fix="see `bootstrap status`, then run the same command again", code="not_ready")
         context.clock.sleep(1)
 
 
-def _missing_tasks(context: Context) -> Callable[[], str]:
+def _missing_tasks(context: Context) -> Callable[[], Running]:
     """Why the next node must not be drained yet: a service lacks tasks that may run on the previous one again."""
     deadline = context.clock.now() + FAILING_TIMEOUT
 
-    def reason() -> str:
+    def reason() -> Running:
         names = [service["name"] for service in list_late(context, deadline)]
-        return f"these services lack tasks: {', '.join(names)}" if names else ""
+        return Running(f"these services lack tasks: {', '.join(names)}" if names else "")
 
     return reason
 
 
-def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float) -> str:
-    """Why the node's engine must not stop yet, or ""."""
+def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float) -> Running:
+    """Why the node's engine must not stop yet."""
     all_nodes = watch.sample()
     node = nodes.find(all_nodes, node_id)
     if node is not None and node.member:
         members = {other.id for other in all_nodes if other.member}
         late = delaying(members, watch.history.stable(context.clock.now()), node_id)
         if names := sorted(_describe(other, watch) for other in all_nodes if other.id in late):
-            return f"these managers are not stable: {', '.join(names)}"
+            return Running(f"these managers are not stable: {', '.join(names)}")
     if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
-        return ""
-    left = describe_running(context, node_id, context.clock.now() - drained)
-    return left and f"{left} on it"
+        return Running()
+    return find_running(context, node_id, context.clock.now() - drained)
 
 
 def _describe(node: Node, watch: Watch) -> str:

@@ -19,7 +19,7 @@ from bootstrap.agent.swarm.watch import Watch
 
 from .placement import Placement
 from .removal import demote_and_remove
-from .running import describe_running, read_received
+from .running import find_running, read_received
 
 if TYPE_CHECKING:
     import threading
@@ -34,25 +34,29 @@ _SPOT_HOOK_TIMEOUT = 60.0
 SPOT_MOVE_TIMEOUT = 75.0
 
 
+class _Times:
+    """Those of one departure."""
+
+    def __init__(self, since: float) -> None:
+        self.since = since
+        self.requested = -_KEEP_INTERVAL  # when the group was last asked to wait
+        self.handled = 0.0
+        self.drained: float | None = None  # when its node was drained, or first seen so
+
+
 class Departures:
     """The machines that groups will terminate once the leader allows it. Each round does the next step for each."""
 
     def __init__(self, context: Context, placement: Placement) -> None:
         self._context, self._placement = context, placement
-        self._since: dict[str, float] = {}
-        self._requested: dict[str, float] = {}
-        self._handled: dict[str, float] = {}
-        self._drained: dict[str, float] = {}  # when its node was drained, or first seen so
+        self._times: dict[str, _Times] = {}  # by instance
 
     def current(self, machines: Machines) -> list[Machine]:
         """These machines now. If the provider does not answer, the list is empty."""
         if machines is None:  # the times of the machines known so far are kept
             return []
         now, departing = self._context.clock.now(), [machine for machine in machines.values() if machine.taken_by]
-        self._since = {machine.instance: self._since.get(machine.instance, now) for machine in departing}
-        self._requested = {key: when for key, when in self._requested.items() if key in self._since}
-        self._handled = {key: when for key, when in self._handled.items() if key in self._since}
-        self._drained = {key: when for key, when in self._drained.items() if key in self._since}
+        self._times = {machine.instance: self._times.get(machine.instance) or _Times(now) for machine in departing}
         return departing
 
     def actions(
@@ -60,10 +64,10 @@ class Departures:
     ) -> Iterator[Callable[[], object]]:
         """The actions of this round. `watch` is None while the leader is new: then nothing in the swarm is changed."""
         departing, end = self.current(machines), self._context.clock.now() + ROUND_TIMEOUT
-        for machine in sorted(departing, key=lambda machine: self._handled.get(machine.instance, 0.0)):
+        for machine in sorted(departing, key=lambda machine: self._times[machine.instance].handled):
             if self._context.clock.now() >= end:  # hundreds may leave at once, and the other duties must not wait
                 break
-            self._handled[machine.instance] = self._context.clock.now()
+            self._times[machine.instance].handled = self._context.clock.now()
             own = [] if machine.state == "terminated" else _nodes_of(machine, all_nodes)
             if own:
                 yield partial(self._keep, control, machine)
@@ -81,11 +85,11 @@ class Departures:
 
     def _keep(self, control: Control, machine: Machine) -> None:
         """Ask the group to wait, so that a timeout does not cost the quorum."""
-        now, key = self._context.clock.now(), machine.instance
+        now, times = self._context.clock.now(), self._times[machine.instance]
         longest = max(_MAX_KEEP_TIME, time_to_drain(control, machine.pool))
-        if now - self._since[key] < longest and now - self._requested.get(key, -_KEEP_INTERVAL) >= _KEEP_INTERVAL:
+        if now - times.since < longest and now - times.requested >= _KEEP_INTERVAL:
             self._context.metadata.keep(machine)
-            self._requested[key] = now
+            times.requested = now
 
     def _release(self, machine: Machine) -> None:
         log(f"{machine.taken_by} may terminate {machine.hostname}: it has no node any more")
@@ -94,14 +98,14 @@ class Departures:
     def _empty(self, control: Control, own: list[Node], own_id: str, machine: Machine, end: float) -> None:
         """Move the tasks off the machine's nodes, drain them, and remove those that are empty and not managers."""
         reason = f"{machine.taken_by} is about to terminate the machine"
-        left = self._since[machine.instance] + time_to_drain(control, machine.pool) - self._context.clock.now()
+        left = self._times[machine.instance].since + time_to_drain(control, machine.pool) - self._context.clock.now()
         for node in own:
             if node.state != "down" and node.availability != "drain":
                 if not self._placement.empty(node, left, reason):
                     continue
                 log(f"drain {node.hostname}: {machine.taken_by} is about to terminate it")
                 nodes.set_availability(self._context.engine, node.id, "drain")
-                self._drained[machine.instance] = self._context.clock.now()
+                self._times[machine.instance].drained = self._context.clock.now()
             elif not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
                 demote_and_remove(self._context, node, own_id, lambda: None, force=True)
 
@@ -126,11 +130,11 @@ class Departures:
         """Whether the node is down, or drained and without tasks, or drained for as long as its pool allows."""
         if node.state == "down" or node.availability != "drain":
             return node.state == "down"
-        now, key = self._context.clock.now(), machine.instance
-        late = now - self._since[key] >= time_to_drain(control, machine.pool)
-        return late or not describe_running(
-            self._context, node.id, now - self._drained.setdefault(key, now), read_received
-        )
+        now, times = self._context.clock.now(), self._times[machine.instance]
+        if now - times.since >= time_to_drain(control, machine.pool):
+            return True
+        times.drained = now if times.drained is None else times.drained
+        return not find_running(self._context, node.id, now - times.drained, read_received).why
 
 
 def time_to_drain(control: Control, pool: str) -> float:

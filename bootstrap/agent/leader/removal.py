@@ -22,7 +22,7 @@ from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
 from . import emptying, workload
-from .running import describe_running
+from .running import Running, find_running
 
 _MAX_TRIES = 5
 _RECONNECT_TIMEOUT = 30.0  # seconds in which a node that lost its connection returns
@@ -40,25 +40,25 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False) ->
     nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
     drained = context.clock.now()
     while True:
-        left = _describe_tasks(context, node_id, drained)
-        if not left:
-            return answer
+        left = _find_left(context, node_id, drained)
+        if not left.why:
+            return {**answer, "unconfirmed": True} if left.is_estimate else answer
         if context.clock.now() >= end:
             fix = f"run `bootstrap ssh FILE {node_id} -- docker ps` to see which tasks do not stop, or allow more time with `timeouts.drain`"
-            what = f"after {timeout:g} s, {left}"
+            what = f"after {timeout:g} s, {left.why}"
             raise AgentError(what, where=node_id, fix=fix, code="drain_timeout")
         context.clock.sleep(1)
 
 
-def _describe_tasks(context: Context, node_id: str, drained: float) -> str:
-    """What still runs on a node, or "". Waits for an election, and for a node that has lost its connection.
+def _find_left(context: Context, node_id: str, drained: float) -> Running:
+    """What still runs on a node. Waits for an election, and for a node that has lost its connection.
 
     A node that stays down has none, although swarm shows its last tasks as running for a day.
     """
 
-    def look() -> tuple[bool, str]:
+    def look() -> tuple[bool, Running]:
         node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
-        return node.state == "down", describe_running(context, node_id, context.clock.now() - drained)
+        return node.state == "down", find_running(context, node_id, context.clock.now() - drained)
 
     end = context.clock.now() + _RECONNECT_TIMEOUT
     while True:
@@ -67,16 +67,16 @@ def _describe_tasks(context: Context, node_id: str, drained: float) -> str:
         except EngineError as error:
             if error.kind != "not_found":  # else the leader has removed the node meanwhile
                 raise
-            return ""
-        if not down or not left or context.clock.now() >= end:
-            return "" if down else left
+            return Running()
+        if not down or not left.why or context.clock.now() >= end:
+            return Running() if down else left
         context.clock.sleep(1)
 
 
-def remove(context: Context, node_id: str, timeout: float) -> Emptied:
-    """Drain, demote and remove a node; can be repeated.
+def remove(context: Context, node_id: str, timeout: float, if_confirmed: bool = False) -> Emptied:
+    """Drain, demote and remove a node; can be repeated. Raises Refused if the guard forbids it.
 
-    Raises Refused if the guard forbids it.
+    With `if_confirmed`, the node is only drained if the end of its containers is an estimate.
     """
     own_id = observe(context).node_id
     if node_id == own_id:
@@ -92,19 +92,23 @@ def remove(context: Context, node_id: str, timeout: float) -> Emptied:
     machines = list_machines(context.metadata, named_instances(control, all_nodes))
     proven = proven_gone(control, identify(control, all_nodes, machines), machines)
     try:
-        answer = _remove_guarded(context, watch, node, proven, timeout)
+        answer = _remove_guarded(context, watch, node, proven, timeout, if_confirmed=if_confirmed)
     except AgentError as error:  # also the swarm's own refusals
         if node.member and _is_demoted_by_leader(context, node_id, error):
-            return remove(context, node_id, timeout)
+            return remove(context, node_id, timeout, if_confirmed)
         _give_back(context, node)
         raise
     return {"removed": True, **answer}
 
 
-def _remove_guarded(context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float) -> Emptied:
+def _remove_guarded(
+    context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float, *, if_confirmed: bool
+) -> Emptied:
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
     answer = _empty(context, node.id, timeout) if node.state in workload.PRESENT else {"emptied": True}
+    if if_confirmed and answer.get("unconfirmed"):
+        return {**answer, "removed": False}
     if node.member:  # the samples may have become too old during the drain
         _wait_for_guard(context, watch, watch.control, node.id, proven)
     own_id = observe(context).node_id

@@ -127,11 +127,28 @@ class Result(TypedDict):
     accounts: NotRequired[list[str]]  # the locked accounts that loads have created for missing definers
 
 
+class Question(TypedDict):
+    """The nodes without reports on which a restore must not find a container of these services, or one with the volume."""
+
+    id: str  # another one after each stop of the services
+    nodes: list[str]
+    services: list[str]
+    volume: str  # empty for a dump
+
+
+class Answer(TypedDict):
+    """Those of a question's nodes that have no such container."""
+
+    id: str
+    nodes: list[str]
+
+
 class Progress(TypedDict):
     """The state of a request."""
 
     result: Result | None
     doing: str  # for people
+    question: NotRequired[Question | None]
 
 
 class Restoration(TypedDict):

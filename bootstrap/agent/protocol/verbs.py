@@ -98,7 +98,8 @@ DRAIN: Verb[None, answers.Emptied] = Verb("drain", "move all tasks off a node",
 ACTIVATE: Verb[None, Done] = Verb("activate", "give a node the availability that the inventory sets for it",
     "commands.handlers:activate", _NODE, _flag("--upgrade"))
 REMOVE: Verb[None, answers.Emptied] = Verb("remove", "drain, demote and remove a node",
-    "leader.removal:remove", _NODE, _TIMEOUT)
+    "leader.removal:remove", _NODE, _TIMEOUT,
+    _flag("--if-confirmed", "only drain it if it does not report that its containers have ended"))
 INTERRUPTIONS: Verb[requests.Absences, dict[str, list[answers.Interruption]]] = Verb("interruptions",
     "print the services that lose tasks if nodes are out of service; JSON on stdin",
     "commands.moves:list_interruptions", STDIN)  # steps
@@ -156,6 +157,7 @@ LIST_SNAPSHOTS: Verb[None, backups.Listing] = _DATA.variant("list", "commands.da
 LIST_USERS: Verb[None, backups.Users] = _DATA.variant("users", "commands.data:list_users", _NAME)
 REQUEST_RUN: Verb[backups.Request, dict[str, str]] = _DATA.variant("request", "commands.data:request_run", STDIN)  # run
 AWAIT_RUN: Verb[None, backups.Progress] = _DATA.variant("wait", "commands.data:wait", _NAME)
+ANSWER_RUN: Verb[backups.Answer, Done] = _DATA.variant("answer", "commands.data:answer", STDIN)
 END_REPORT: Verb[None, Done] = _DATA.variant("reported", "commands.data:end_report")
 ABORT_RESTORE: Verb[None, Done] = _DATA.variant("abort", "commands.data:abort")
 PREPARE_VOLUMES: Verb[dict[str, requests.Deployment], Done] = _DATA.variant("prepare",

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 import time
-from typing import Any, Callable, cast
+from typing import TYPE_CHECKING, Any, Callable, cast
 
+from bootstrap.agent import ask
 from bootstrap.agent.protocol.form import check_report
 from bootstrap.agent.protocol.machine import (
     FAILURE_LIMIT,
@@ -16,6 +17,9 @@ from bootstrap.agent.protocol.machine import (
     MachineState,
     StalledLoop,
 )
+
+if TYPE_CHECKING:
+    from bootstrap.agent.context import Context
 
 MAX_NODES = 800  # each has a connection, and a process may have only 1,024 open files
 _TTL = 4 * REPORT_INTERVAL  # seconds for which a report counts
@@ -38,8 +42,13 @@ class Inbox:
 
     def get(self, node: str | None) -> MachineReport | None:
         """The node's last report, or None if there is no recent one."""
-        received, report = self._reports.get(node or "", (0.0, None))
-        return report if self._now() - received < _TTL else None
+        return self._read(node or "")[0]
+
+    def _read(self, node: str) -> tuple[MachineReport | None, float]:
+        """The same, with its age."""
+        received, report = self._reports.get(node, (0.0, None))
+        age = self._now() - received
+        return report if age < _TTL else None, age
 
     def list_recent(self) -> dict[str, MachineReport]:
         return {node: report for node in list(self._reports) if (report := self.get(node))}
@@ -49,8 +58,8 @@ class Inbox:
         return cast("MachineState", {key: report[key] for key in MachineState.__annotations__}) if report else None
 
     def read_containers(self, node: str) -> Containers:
-        received, report = self._reports.get(node, (0.0, None))
-        if report is None or (age := self._now() - received) >= _TTL:
+        report, age = self._read(node)
+        if report is None:
             return UNLISTED
         if report["containers"] is None:
             return {"services": {task: usage["service"] for task, usage in report["tasks"].items()}, "age_s": None}
@@ -75,3 +84,9 @@ class Inbox:
 
 
 INBOX = Inbox()  # only that of the resident agent is filled
+
+
+def read_from_resident(context: Context, *argv: str) -> Any:
+    """The answer to a verb that reads the resident agent's inbox, or None. One of another version does not answer."""
+    answer = ask.fetch(context.agent, [*argv, "--json"], context.paths.at(ask.SOCKET))
+    return json.loads(answer[1]) if answer and answer[0] == 0 else None

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 
-from bootstrap.agent import ask
 from bootstrap.agent.context import Context
 from bootstrap.agent.protocol.machine import MachineReport
 from bootstrap.agent.protocol.names import TEMPORARY_FOLDERS
 
-from .inbox import INBOX
+from .inbox import INBOX, read_from_resident
 
 NONE = "none"
 SCRATCH = "scratch"  # its anonymous volumes are empty, or at a path such as /tmp
@@ -33,8 +31,5 @@ def _classify(report: MachineReport) -> dict[str, str]:
 
 
 def read_volumes(context: Context) -> Volumes:
-    """Only the resident agent receives the reports, so a command asks it. One of another version does not answer."""
-    if received := list_received():
-        return received
-    answer = ask.fetch(context.agent, ["reported-volumes", "--json"], context.paths.at(ask.SOCKET))
-    return dict(json.loads(answer[1])) if answer and answer[0] == 0 else {}
+    """Only the resident agent receives the reports, so a command asks it."""
+    return list_received() or read_from_resident(context, "reported-volumes") or {}

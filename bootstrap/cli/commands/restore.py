@@ -31,7 +31,6 @@ from bootstrap.core.operations import data, download
 from bootstrap.core.operations.tasks import wait_for_tasks
 from bootstrap.core.session import Session
 from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
-from bootstrap.swarm.moves import describe_unreported
 from bootstrap.swarm.view import View
 
 _VOLUME_NAME = re.compile("[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}")
@@ -204,7 +203,6 @@ def _describe_users(view: View, users: Users, request: Request) -> list[str]:
         f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
         *losses,
         *[f"these are not stopped, and must not write meanwhile: {', '.join(others)}"] * bool(others),
-        *describe_unreported(view, [node["id"] for node in view.nodes if services]),
     ]
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import NamedTuple
 
 from bootstrap.agent.health.repository import MARK, parse_listing
@@ -14,26 +16,31 @@ from bootstrap.agent.protocol.backups import (
     INCOMPLETE,
     SAVED,
     TEST,
+    Answer,
     BackupsReport,
     Item,
     Listing,
+    Question,
     Request,
     Result,
     Snapshot,
 )
+from bootstrap.agent.protocol.names import JOB_PREFIXES
 from bootstrap.agent.protocol.text import format_size, format_stamp
 from bootstrap.core.events import Event, Note, Waiting
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.errors import BootstrapError, LockedError, UsageError
 from bootstrap.model.backups import DataBackups, parse_moment
 from bootstrap.model.cluster import Cluster
 from bootstrap.remote import restic
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.backups import LIST_TIMEOUT, describe_item, read_values
+from bootstrap.swarm.containers import SilentNode, find_silent
 from bootstrap.swarm.view import View
 
 SILENCE_TIMEOUT = 300.0  # seconds without an answer of a manager, or without a leader that works
 _RETRY_INTERVAL = 3.0  # seconds
+_MAX_PARALLEL = 8
 
 
 class Asked(NamedTuple):
@@ -138,6 +145,8 @@ def _await_run(session: Session, first: Agent, name: str, run: str) -> Generator
         try:
             agent = agent or ask_manager(session).agent
             progress = agent.call(verbs.AWAIT_RUN, run)
+            if question := progress.get("question"):
+                progress["doing"] = _answer(session, agent, question)
         except BootstrapError as error:
             if error.code in {"unknown_run", "no_backups", "lock_lost"}:
                 raise
@@ -153,6 +162,28 @@ def _await_run(session: Session, first: Agent, name: str, run: str) -> Generator
             )
         yield Note(f"{name}: {progress['doing']}") if progress["doing"] not in {"", said} else Waiting()
         said = progress["doing"]
+
+
+def _answer(session: Session, agent: Agent, question: Question) -> str:
+    """Tell the leader on which of its silent nodes the containers have ended. Returns what the restore waits for."""
+    silent = find_silent(session.provider, (node for node in session.ask().nodes if node["id"] in question["nodes"]))
+    with ThreadPoolExecutor(_MAX_PARALLEL) as threads:
+        left = dict(zip(silent, threads.map(partial(_find_user, question), silent.values()), strict=True))
+    if empty := [node for node, why in left.items() if not why]:
+        agent.call(verbs.ANSWER_RUN, document=Answer(id=question["id"], nodes=empty))
+    return next(filter(None, left.values()), "waiting for its services")
+
+
+def _find_user(question: Question, node: SilentNode) -> str:
+    """Why the data may still be in use on this node, or ""."""
+    try:
+        containers = [own for own in node.list_containers() if not own.service.startswith(JOB_PREFIXES)]
+    except LockedError:
+        raise
+    except BootstrapError as error:
+        return f"waiting for {node.hostname}: {error.what}; {error.fix}"
+    users = [own for own in containers if own.service in question["services"] or question["volume"] in own.mounts]
+    return f"waiting for a container of {users[0].service} on {node.hostname}" if users else ""
 
 
 def list_in_cluster(agent: Agent) -> Listing:

@@ -6,6 +6,7 @@ A script on the host, templates/userdata/upgrade.sh.j2, finds, downloads and ins
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -15,6 +16,7 @@ from typing import Any, ClassVar, NamedTuple, Self
 from bootstrap.agent.guard import is_pair
 from bootstrap.agent.health import may_respond
 from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, timer
 from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.status import NodeStatus
@@ -35,6 +37,7 @@ from bootstrap.model.resource import Action, Change, Disruption, FieldChange, On
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
+from bootstrap.swarm.containers import SilentNode
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
@@ -250,7 +253,7 @@ class HostPackages:
     """A running host, the script for it, and the wanted version of docker-ce; None for other packages."""
 
     def __init__(self, session: Session, machine: Instance) -> None:
-        self.name = machine.hostname
+        self.name, self.machine = machine.hostname, machine
         pool = session.cluster.pool(machine.pool) or session.cluster.managers
         self.pool = replace(pool, docker=pool.docker_of(machine.hostname))
         self.find: Callable[[], Runner] = lambda: session.provider.runner(machine)
@@ -349,15 +352,21 @@ class EngineUpgrade(OnlyUpdated):
             + AGENT_TIMEOUT
             + 4 * timer(self.session.provider.control() or NO_CONTROL, "stable")
         )
-        self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + AGENT_TIMEOUT)
+        began = time.monotonic()
+        if self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + AGENT_TIMEOUT).get("unconfirmed"):
+            node = SilentNode(self.name, self.host.machine, self.session.provider)
+            node.await_empty(began, timeout)
+            # Another manager may have failed meanwhile.
+            self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + AGENT_TIMEOUT)
 
-    def _ask(self, verb: Verb[None, Any], *options: str, timeout: float = AGENT_TIMEOUT) -> None:
+    def _ask(self, verb: Verb[None, Any], *options: str, timeout: float = AGENT_TIMEOUT) -> Emptied:
         try:
-            answer = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
-            report_interrupted(answer, self.name, self.session.say)
+            answer: Emptied = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
         except CommandFailed as error:  # agents of earlier releases do not know the option
             error.fix = f"run `bootstrap up {self.session.cluster.file}`, then the same command again"
             raise
+        report_interrupted(answer, self.name, self.session.say)
+        return answer
 
     def _restart_host(self) -> None:
         before = self.host.boot_id()

@@ -191,7 +191,7 @@ def _with_swarm(
         listed = replace(listed, existing=_without_hosts(listed.existing, {view.agent.where}), leaving=leaving)
     wanted, reported = changed_settings(cluster, view, provider, listed.instances, listed.leaving, say=say)
     behind = tuple(resource.key for resource in (*wanted, *listed.coming))
-    nodes = leaving_nodes(cluster, view, listed.leaving, say, behind)
+    nodes = leaving_nodes(cluster, provider, view, listed.leaving, say, behind=behind)
     members = mark_lost_members(listed.existing, view, listed.instances)
     hosts = tuple(resource.key for resource in listed.desired if resource.kind == "host")
     leader = find_leader(provider, view, listed.instances)

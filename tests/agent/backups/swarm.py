@@ -251,6 +251,9 @@ class Swarm(Engine):
         for key in self.members if self.machine else ():
             self.inbox.put(key, json.dumps({**self.machine, "containers": self._list_containers(key)}))
 
+    def list_users(self, node_id, names):
+        return [name for name in self._list_containers(node_id).values() if name in names]
+
     def _list_containers(self, node_id):
         own = (
             task for task in self.task_of.values() if (task["NodeID"], task["Status"]["State"]) == (node_id, "running")

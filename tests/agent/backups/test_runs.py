@@ -7,6 +7,7 @@ import pytest
 from bootstrap.agent import backup_loop
 from bootstrap.agent.backups import scripts, services, setup
 from bootstrap.agent.backups.stored import CONFIGS
+from bootstrap.agent.backups.witnesses import Witnesses
 from bootstrap.agent.commands import data
 from bootstrap.agent.engine.api import encode
 from bootstrap.agent.errors import AgentError
@@ -49,10 +50,51 @@ def test_only_the_leader_works_and_its_schedule_waits_for_a_command():
 def test_a_restore_waits_for_tasks_that_stop_slowly_on_a_node_without_reports(slow):
     slow.machine = None
     slow.clock.sleep(60)
+    forget_stopping_tasks(slow)
+    answer_questions(slow)
 
     assert not restore(slow, delete_anonymous=True)["error"]
 
     assert (slow.overlaps, slow.running()) == (set(), {"shop_web", DB})
+
+
+@pytest.mark.parametrize("name", [FILES, DB])
+@pytest.mark.parametrize("answers", [None, {"id": "earlier"}, {"nodes": ["m2"]}], ids=["none", "old", "other node"])
+def test_nothing_is_restored_unless_the_end_of_the_containers_is_seen(slow, name, answers):
+    slow.machine, slow.grace, slow.data[name] = None, 1, "newer"
+    slow.clock.sleep(60)
+    if answers:
+        answer_questions(slow, **answers)
+
+    assert "sends no reports, and the command line has not seen" in restore(slow, name, delete_anonymous=True)["error"]
+
+    assert (slow.data[name], slow.running()) == ("newer", {"shop_web", DB})
+
+
+@pytest.mark.parametrize(("name", "nodes", "volume"), [(FILES, {"w1"}, FILES), (DB, None, "")])
+def test_a_restore_asks_about_the_volumes_node_or_else_about_all(slow, name, nodes, volume):
+    slow.machine = None
+    slow.clock.sleep(60)
+    asked = answer_questions(slow)
+
+    assert not restore(slow, name, delete_anonymous=True)["error"]
+
+    assert (set(asked[0]["nodes"]), asked[0]["volume"]) == (nodes or set(slow.members), volume)
+
+
+def answer_questions(swarm, **changed):
+    """As the command line does. Returns a list that gets the questions."""
+    wait, asked = swarm.clock.meanwhile, []
+
+    def answer():
+        wait()
+        if question := (CONFIGS.read_existing(swarm).ledger["active"] or {}).get("question"):
+            asked.append(question)
+            empty = [node for node in question["nodes"] if not swarm.list_users(node, question["services"])]
+            data.answer(swarm.context, {"id": question["id"], "nodes": empty, **changed})
+
+    swarm.clock.meanwhile = answer
+    return asked
 
 
 def forget_stopping_tasks(swarm, meanwhile=lambda: None):
@@ -76,7 +118,7 @@ def test_a_backup_waits_for_a_task_that_swarm_has_forgotten(slow):
 
 
 @pytest.mark.parametrize("reports", ["missing", "incomplete", "outdated"])
-def test_a_forgotten_task_that_no_report_shows_gets_its_grace_period(slow, reports):
+def test_a_backup_fails_if_the_reports_end_while_its_tasks_stop(slow, reports):
     def spoil():
         received, report = slow.inbox._reports.pop("w1")
         if reports == "incomplete":
@@ -85,9 +127,10 @@ def test_a_forgotten_task_that_no_report_shows_gets_its_grace_period(slow, repor
             slow.inbox._reports["w1"] = min(slow.stopping.values()) - slow.grace, {**report, "containers": {}}
 
     forget_stopping_tasks(slow, spoil)
+    before = list(slow.snapshots)
 
-    assert slow.finish(slow.ask("backup", FILES))["snapshot"]["state"] == "good"
-    assert (slow.overlaps, slow.running()) == (set(), {"shop_web", DB})
+    assert "w1 has not reported its containers" in slow.finish(slow.ask("backup", FILES))["error"]
+    assert (slow.snapshots, slow.specs()[0]) == (before, SLOW)
 
 
 def test_a_silent_node_that_cannot_run_the_services_does_not_keep_them_stopped(slow):
@@ -100,24 +143,37 @@ def test_a_silent_node_that_cannot_run_the_services_does_not_keep_them_stopped(s
     assert slow.clock.now() - began < 60
 
 
-def test_nothing_is_stopped_if_a_silent_node_would_need_too_long():
-    patient = service("shop_web", FILES, StopGracePeriod=3600 * 10**9)
-    swarm = Swarm((patient, SHOP[2])).configure().settle()
-    swarm.machine = None
-    swarm.clock.sleep(60)
+def test_a_backup_stops_nothing_if_its_node_does_not_list_its_containers(slow):
+    wait, versions = slow.clock.meanwhile, json.dumps(slow.objects["services"])
+    slow.clock.meanwhile = lambda: (wait(), slow.inbox.put("w1", json.dumps({**slow.machine, "containers": None})))
 
-    assert "w1 has not reported its containers" in restore(swarm, delete_anonymous=True)["error"]
+    assert "w1 has not reported its containers" in slow.finish(slow.ask("backup", FILES))["error"]
 
-    assert (swarm.specs()[0], swarm.stopping) == (patient, {})
+    assert json.dumps(slow.objects["services"]) == versions
+
+
+def test_the_progress_of_a_backup_says_that_it_waits_for_its_services(slow):
+    run, wait, said = slow.ask("backup", FILES), slow.clock.meanwhile, set()
+
+    def look():
+        wait()
+        if slow.stopping and "shop_web" in slow.running() and len(slow.listed(FILES)) == 1:
+            said.add(data._describe_work(slow.context, CONFIGS.read_existing(slow).ledger, run))
+
+    slow.clock.meanwhile = look
+    slow.finish(run)
+    assert said == {"waiting for its services"}
 
 
 def test_a_stop_waits_for_the_container_of_a_removed_service(slow):
-    slow.machine, began = None, slow.clock.now()
-    slow.inbox.put("w1", json.dumps(machine_report(containers={"t1": "removed"})))
+    wait, began = slow.clock.meanwhile, slow.clock.now()
+    report = json.dumps(machine_report(containers={"t1": "removed"}))
+    slow.clock.meanwhile = lambda: (wait(), slow.clock.now() < began + 20 and slow.inbox.put("w1", report))
+    witnesses = Witnesses(slow.context, slow.inbox, {"kind": "restore", "name": DB}, None)
 
-    services.stop(slow.context, slow.inbox, ["removed"], FILES, lambda: None, is_urgent=False)
+    services.stop(slow.context, witnesses, ["removed"], DB, lambda: None, is_urgent=True)
 
-    assert slow.clock.now() - began == 20  # then its last report has expired
+    assert slow.clock.now() - began == 20
 
 
 @pytest.mark.parametrize("source", ["report", "swarm"])
@@ -248,6 +304,7 @@ def test_no_service_is_stopped_for_a_backup_if_it_may_have_an_anonymous_volume(s
 def test_a_restore_deletes_no_anonymous_volume_unless_that_is_accepted(swarm, name, machine):
     swarm.machine, versions = machine and {**swarm.machine, **machine}, json.dumps(swarm.objects["services"])
     swarm.data[name] = "newer"
+    answer_questions(swarm)
 
     assert "--delete-anonymous" in restore(swarm, name)["fix"]
     assert (swarm.data[name], json.dumps(swarm.objects["services"])) == ("newer", versions)

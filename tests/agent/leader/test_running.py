@@ -121,3 +121,21 @@ def test_a_scale_in_waits_for_the_grace_period_too(worker):
     assert worker.cluster.nodes()[WORKER]["Spec"]["Availability"] == "drain"
     worker.cluster.run(40)
     assert WORKER not in worker.cluster.hosts
+
+
+@pytest.mark.parametrize("action", [removal.drain, upgrade.suspend])
+@pytest.mark.parametrize(("containers", "is_estimate"), [({}, False), (None, True), ("silent", True)])
+def test_the_answer_says_whether_the_end_is_an_estimate(worker, action, containers, is_estimate):
+    worker.report = None if containers == "silent" else machine_report(containers=containers)
+    worker.speak()
+    assert action(worker.cluster.leader.context, worker.id, 300).get("unconfirmed", False) == is_estimate
+
+
+def test_an_unconfirmed_node_can_be_kept_until_the_command_line_has_asked_it(worker):
+    worker.report, context = None, worker.cluster.leader.context
+
+    assert removal.remove(context, worker.id, 300, if_confirmed=True)["removed"] is False
+    assert worker.cluster.nodes()[WORKER]["Spec"]["Availability"] == "drain"
+
+    assert removal.remove(context, worker.id, 300)["removed"] is True
+    assert WORKER not in worker.cluster.nodes()

@@ -74,6 +74,18 @@ class Cluster:
         names = output_of(self.node, "docker ps --format '{{.Label \"com.docker.swarm.service.name\"}}'").split()
         return sorted(name.removeprefix("notes_") for name in names if name.startswith("notes_"))
 
+    def create_late(self, seconds=60):
+        """A service whose container writes the file `late` into the volume, this long after it was told to stop."""
+        script = f"trap 'sleep {seconds}; touch /files/late; exit' TERM; sleep inf & wait"
+        options = (
+            f"-q --name late --no-resolve-image --stop-grace-period 2m --constraint node.hostname=={self.node.hostname}"
+        )
+        command = f"docker service create {options} --mount src=notes_files,dst=/files {IDLE['image']}"
+        self.face.ssh(self.face.leader(), *command.split(), "sh", "-c", script)
+
+    def has_late(self):
+        return bool(output_of(self.node, "docker ps -q --filter name=late").strip())
+
     def await_job(self):
         """That of the database's image waits for the test. restic's is created after it, and can end within a second."""
         started = "docker ps -aqf 'name=bootstrap-backup-.*-(save|load)'"
@@ -300,30 +312,50 @@ def test_backups_and_drains_wait_for_tasks_that_stop_slowly(create):
     assert cluster.in_volume("copy", "cat log") == "closed\nclosed"
 
     eventually("started services", lambda: cluster.running() == ALL)
-    late = "trap 'sleep 35; touch /files/late; exit' TERM; sleep inf & wait"
-    create_late = [
-        "docker",
-        "service",
-        "create",
-        "-q",
-        "--name",
-        "late",
-        "--no-resolve-image",
-        "--stop-grace-period",
-        "1m",
-    ]
-    place = ["--constraint", f"node.hostname=={cluster.node.hostname}", "--mount", "src=notes_files,dst=/files"]
-    face.ssh(face.leader(), *create_late, *place, IDLE["image"], "sh", "-c", late)
+    cluster.create_late()
     face.ssh(face.leader(), "docker", "service", "rm", "late")
     cluster.restore("notes_files")
-    time.sleep(10)  # without the wait, it would write now
-    assert cluster.in_volume("notes_files", "ls").split() == ["log"]
+    assert (cluster.has_late(), cluster.in_volume("notes_files", "ls").split()) == (False, ["log"])
 
     eventually("started services", lambda: cluster.running() == ALL)
     forget = "docker service scale -d notes_web=0 && sleep 1 && docker service update -d --label-add a=b notes_web"
     face.ssh(face.leader(), "sh", "-c", forget)
     face.json("drain", cluster.node.hostname)
     assert cluster.running() == []
+
+
+def test_commands_ask_a_node_that_sends_no_reports(create):
+    """A lower grace period and a further write hide a container from the managers, and from their estimate."""
+    cluster = create("bk-mute", {"notes_files": {"every": "off"}})
+    face, node = cluster.face, cluster.node.hostname
+    cluster.in_volume("notes_files", "touch log")
+    cluster.back_up("notes_files")
+    output_of(cluster.node, "iptables -I OUTPUT -p tcp --dport 2378 -j REJECT --reject-with tcp-reset")
+    eventually(
+        "its last report to expire", lambda: "sends no reports" in face.run("drain", str(face.file), node).stderr
+    )
+
+    def hide_late():
+        face.json("undrain", node)
+        face.ssh(face.leader(), "sh", "-c", "docker service rm late; true")
+        cluster.create_late(seconds=45)
+        update = "docker service update -d --no-resolve-image"
+        script = f"{update} --replicas 0 --stop-grace-period 1s late && sleep 1 && {update} --label-add a=b late"
+        face.ssh(face.leader(), "sh", "-c", script)
+
+    hide_late()
+    cluster.restore("notes_files", "--delete-anonymous", "--no-save")
+    assert (cluster.has_late(), cluster.in_volume("notes_files", "ls").split()) == (False, ["log"])
+
+    hide_late()
+    face.json("drain", node)
+    assert not cluster.has_late()
+
+    cluster.in_volume("notes_files", "rm late")
+    hide_late()
+    face.json("replace", node, "--yes")
+    eventually("started services", lambda: cluster.running() == ALL)
+    assert cluster.in_volume("notes_files", "ls").split() == ["late", "log"]
 
 
 def test_no_service_runs_on_half_of_its_data(create):

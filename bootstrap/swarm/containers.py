@@ -1,0 +1,71 @@
+"""Ask a node itself for the containers of its tasks. The managers cannot see them end if it sends no reports.
+
+This needs neither its agent nor the port of the reports.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from bootstrap.agent.protocol.names import SERVICE_LABEL
+from bootstrap.agent.protocol.report import NodeReport
+from bootstrap.errors import BootstrapError, LockedError
+from bootstrap.providers.base import Instance, Provider
+from bootstrap.remote.runner import CommandFailed
+
+_POLL_INTERVAL = 1.0  # seconds
+_FORMAT = f'{{{{.Label "{SERVICE_LABEL}"}}}} {{{{.Mounts}}}}'
+LIST_COMMAND = ("docker", "ps", "--no-trunc", "--filter", f"label={SERVICE_LABEL}", "--format", _FORMAT)
+
+
+class Container(NamedTuple):
+    """The container of a task that runs, or still stops."""
+
+    service: str
+    mounts: list[str]  # the names of volumes, and the paths of folders
+
+
+class SilentNode(NamedTuple):
+    """A node whose containers the managers do not know. `machine` is None if the provider has none for it."""
+
+    hostname: str
+    machine: Instance | None
+    provider: Provider
+
+    def list_containers(self) -> list[Container]:
+        """Raises BootstrapError with the code `unconfirmed` if the node does not answer."""
+        try:
+            lines = self._run_list().splitlines()
+        except LockedError:
+            raise
+        except BootstrapError as error:
+            what = f"cannot see whether its containers have ended: it sends no reports, and {error.what}"
+            fix = "`bootstrap doctor FILE` shows the cause of both"
+            raise BootstrapError(what, where=self.hostname, fix=fix, code="unconfirmed") from None
+        parts = (line.partition(" ") for line in lines)
+        return [Container(service, [*filter(None, mounts.split(","))]) for service, _, mounts in parts]
+
+    def _run_list(self) -> str:
+        if self.machine is None:
+            raise BootstrapError("its machine is unknown")
+        result = self.provider.runner(self.machine).run(LIST_COMMAND)
+        if result.code != 0:
+            raise CommandFailed(self.hostname, "docker ps", result)
+        return result.stdout
+
+    def await_empty(self, began: float, timeout: float) -> None:
+        """Raises BootstrapError if a container is left `timeout` seconds after the monotonic time `began`."""
+        while left := self.list_containers():
+            if time.monotonic() >= began + timeout:
+                what = f"after {timeout:g} s, a container of {left[0].service} still runs"
+                fix = f"run `bootstrap ssh FILE {self.hostname} -- docker ps` to see it, or allow more time with `timeouts.drain`"
+                raise BootstrapError(what, where=self.hostname, fix=fix, code="drain_timeout")
+            time.sleep(_POLL_INTERVAL)
+
+
+def find_silent(provider: Provider, nodes: Iterable[NodeReport]) -> dict[str, SilentNode]:
+    """These nodes with their machines, by node ID."""
+    machines = {machine.id: machine for machine in provider.instances()}
+    return {node["id"]: SilentNode(node["hostname"], machines.get(node["instance"] or ""), provider) for node in nodes}

@@ -1,0 +1,90 @@
+"""Commands ask a node for its containers if the managers get no reports from it."""
+
+import time
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from bootstrap.core.operations import data
+from bootstrap.errors import EXIT_USAGE
+from bootstrap.model.cluster import Size
+from bootstrap.remote.runner import Result
+from bootstrap.swarm import containers
+from tests.cli.commands.test_backup import speaker
+from tests.core.formed import formed
+from tests.fakes.provider import FakeRunner
+
+NODE, STOPPING = "prod-web-1", "shop_queue \n"
+
+
+@pytest.fixture
+def cluster(monkeypatch):
+    monkeypatch.setattr(containers, "time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: None))
+    return formed(web=Size(1, 4, 3))
+
+
+def with_drain_timeout(session, seconds):
+    pools = tuple(replace(pool, timeouts=replace(pool.timeouts, drain=seconds)) for pool in session.cluster.pools)
+    return replace(session, cluster=replace(session.cluster, pools=pools))
+
+
+@pytest.mark.parametrize("words", [["drain"], ["remove", "--yes"], ["replace", "--yes"]])
+def test_a_command_waits_until_the_node_has_no_container(cluster, monkeypatch, words):
+    session, world = cluster
+    world.silent[NODE], usual, left_at_removal = [STOPPING, STOPPING, ""], FakeRunner._change, []
+
+    def change(runner, verb, *rest):
+        left_at_removal.extend(world.silent[NODE][:-1] * (verb == "remove"))
+        return usual(runner, verb, *rest)
+
+    monkeypatch.setattr(FakeRunner, "_change", change)
+    result = speaker(session)(words[0], "prod.yml", NODE, *words[1:])
+
+    assert (result.exit_code, world.silent[NODE], left_at_removal) == (0, [""], []), result.stderr
+
+
+@pytest.mark.parametrize(("fault", "message"), [
+    ("stops slowly", "a container of shop_queue still runs"), ("unreachable", "cannot see whether its containers have ended"),
+])  # fmt: skip
+def test_drain_fails_but_a_broken_machine_can_be_removed(cluster, fault, message):
+    session, world = cluster
+    world.silent[NODE], say = [STOPPING], speaker(with_drain_timeout(session, 0))
+    world.unreachable |= {NODE} if fault == "unreachable" else set()
+
+    result = say("drain", "prod.yml", NODE)
+    assert (result.exit_code, message in result.stderr, world.nodes[NODE]["availability"]) == (1, True, "drain")
+
+    result = say("remove", "prod.yml", NODE, "--yes")
+    assert (result.exit_code, message in result.stderr, NODE in world.machines) == (0, True, False), result.stderr
+
+
+def test_an_older_agent_removes_a_node_without_the_option(cluster, monkeypatch):
+    (session, world), usual = cluster, FakeRunner.run
+
+    def run(runner, argv, **options):
+        return Result(EXIT_USAGE) if "--if-confirmed" in argv else usual(runner, argv, **options)
+
+    monkeypatch.setattr(FakeRunner, "run", run)
+    assert speaker(session)("remove", "prod.yml", NODE, "--yes").exit_code == 0
+    assert NODE not in world.nodes
+
+
+@pytest.mark.parametrize(("output", "volume", "reason"), [
+    ("", "files", None), ("other /srv,files_old\n", "files", None), ("other ,/srv\n", "", None),
+    ("bootstrap-backup-1-list files\n", "files", None), (STOPPING, "", "a container of shop_queue on prod-web-1"),
+    ("removed /srv,files\n", "files", "a container of removed"), (None, "files", "cannot see whether"),
+])  # fmt: skip
+def test_a_restore_is_told_only_of_nodes_on_which_nothing_uses_its_data(cluster, output, volume, reason):
+    session, world = cluster
+    world.silent |= {NODE: [output], "prod-web-2": [""]}
+    world.unreachable |= {NODE} if output is None else set()
+    question = {"id": "q", "nodes": [f"n-{NODE}", "n-prod-web-2"], "services": ["shop_queue"], "volume": volume}
+    answers = []
+
+    class Manager:
+        def call(self, _, document):
+            answers.append(document)
+
+    assert (reason or "waiting for its services") in data._answer(session, Manager(), question)
+    assert answers == [{"id": "q", "nodes": question["nodes"][bool(reason) :]}]
