@@ -51,7 +51,7 @@ from bootstrap.providers.base import (
 )
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
-from bootstrap.swarm.containers import find_silent
+from bootstrap.swarm.containers import call_drain, find_silent
 from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
@@ -296,7 +296,9 @@ class Session:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
         arguments, began = (node_id, "--hold", "--timeout", f"{timeout:g}"), time.monotonic()
         view = self.ask()
-        answer = view.agent.call(verbs.DRAIN, *arguments, timeout=timeout + ANSWER_MARGIN)
+        answer = call_drain(
+            view.agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + ANSWER_MARGIN
+        )
         report_interrupted(answer, node_id, self.say)
         if answer.get("unconfirmed"):
             find_silent(self.provider, view.nodes)[node_id].await_empty(began, timeout)

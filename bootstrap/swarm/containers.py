@@ -9,10 +9,13 @@ import time
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.names import SERVICE_LABEL
 from bootstrap.agent.protocol.report import NodeReport
-from bootstrap.errors import BootstrapError, LockedError
+from bootstrap.agent.protocol.verbs import Verb
+from bootstrap.errors import EXIT_USAGE, BootstrapError, LockedError
 from bootstrap.providers.base import Instance, Provider
+from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import CommandFailed
 
 _POLL_INTERVAL = 1.0  # seconds
@@ -63,6 +66,16 @@ class SilentNode(NamedTuple):
                 fix = f"run `bootstrap ssh FILE {self.hostname} -- docker ps` to see it, or allow more time with `timeouts.drain`"
                 raise BootstrapError(what, where=self.hostname, fix=fix, code="drain_timeout")
             time.sleep(_POLL_INTERVAL)
+
+
+def call_drain(agent: Agent, verb: Verb[None, Emptied], *arguments: str, if_silent: str, timeout: float) -> Emptied:
+    """Run a verb that drains a node. An older agent lacks the option, and never answers `unconfirmed`."""
+    try:
+        return agent.call(verb, *arguments, "--if-silent", if_silent, timeout=timeout)
+    except CommandFailed as error:
+        if error.result.code != EXIT_USAGE:
+            raise
+    return agent.call(verb, *arguments, timeout=timeout)
 
 
 def find_silent(provider: Provider, nodes: Iterable[NodeReport]) -> dict[str, SilentNode]:

@@ -75,12 +75,13 @@ def describe_closed_ports(view: View, names: Sequence[str], coming: Iterable[Por
 
 
 def describe_unreported(view: View, node_ids: Collection[str]) -> list[str]:
-    """A warning for each of these nodes on which the managers cannot see containers end."""
+    """A warning for each of these nodes that sends no reports, if the managers' agent may be too old to let us ask it."""
     asked = (node for node in view.nodes if node["id"] in node_ids and node["state"] != "down")
     return [
-        f"{node['hostname']} sends no reports, so its drain can take as long as the longest `stop_grace_period`"
+        f"{node['hostname']} sends no reports, and the managers have another version of the agent, so a container may still stop "
+        "there afterwards; `bootstrap up FILE` updates the agents"
         for node in asked
-        if node["id"] not in view.swarm["machines"]
+        if node["id"] not in view.swarm["machines"] and view.current_agent.sends
     ]
 
 

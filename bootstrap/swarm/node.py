@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar
 
@@ -14,13 +15,12 @@ from bootstrap.agent.protocol.control import NO_CONTROL, Control, Replacement, T
 from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_POOL
 from bootstrap.agent.protocol.report import NodeReport
 from bootstrap.agent.protocol.text import format_stamp
-from bootstrap.errors import EXIT_USAGE, BootstrapError, LockedError
+from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import OnlyDeleted, Resource
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent
-from bootstrap.remote.runner import CommandFailed
-from bootstrap.swarm.containers import SilentNode
+from bootstrap.swarm.containers import SilentNode, call_drain
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
@@ -45,6 +45,7 @@ class Node(OnlyDeleted):
     agent: Agent = field(compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
     direct: SilentNode | None = field(default=None, compare=False, repr=False, kw_only=True)  # if it has a machine
+    is_active: bool = field(default=False, compare=False, repr=False, kw_only=True)  # its availability in the plan
 
     @property
     def asks_itself(self) -> bool:
@@ -61,32 +62,38 @@ class Node(OnlyDeleted):
                 code="guard",
             )
         began = time.monotonic()
-        answer = self._remove(if_confirmed=self.direct is not None)
+        answer = self._remove(verbs.RETURN if self.direct else verbs.ESTIMATE)
         if self.direct and answer.get("unconfirmed"):
-            self._await_empty(self.direct, began)
-            answer = self._remove(if_confirmed=False)
+            answer = self._remove_drained(self._await_empty(self.direct, began))
         if answer.get("emptied") is False:
             self.say(f"{self.name}: removed with running tasks, because they did not end within {self.drain} s")
 
-    def _remove(self, *, if_confirmed: bool) -> Emptied:
-        options = ("--timeout", str(self.drain), *["--if-confirmed"] * if_confirmed)
-        try:
-            answer = self.agent.call(verbs.REMOVE, self.id, *options, timeout=self.drain + self.margin)
-        except CommandFailed as error:
-            if not if_confirmed or error.result.code != EXIT_USAGE:
-                raise
-            return self._remove(if_confirmed=False)  # an older agent lacks the option
+    def _remove(self, if_silent: str) -> Emptied:
+        arguments = (self.id, "--timeout", str(self.drain))
+        answer = call_drain(self.agent, verbs.REMOVE, *arguments, if_silent=if_silent, timeout=self.drain + self.margin)
         report_interrupted(answer, self.name, self.say)
         return answer
 
-    def _await_empty(self, direct: SilentNode, began: float) -> None:
-        """A broken machine must remain replaceable, so it is removed in any case."""
+    def _await_empty(self, direct: SilentNode, began: float) -> str:
+        """Returns how the agent goes on. A broken machine must remain replaceable, so it is removed in any case."""
         try:
             direct.await_empty(began, self.drain)
         except LockedError:
             raise
         except BootstrapError as error:
             self.say(f"warning: {self.name}: {error.what}; it is removed all the same")
+            return verbs.CONTINUE if error.code == "drain_timeout" else verbs.ESTIMATE
+        return verbs.CONTINUE
+
+    def _remove_drained(self, if_silent: str) -> Emptied:
+        """After a refusal, the agent restores the availability that it has found, which is now `drain`."""
+        try:
+            return self._remove(if_silent)
+        except BootstrapError as error:
+            if error.code == "guard" and self.is_active:
+                with suppress(BootstrapError):
+                    self.agent.call(verbs.ACTIVATE, self.id, timeout=self.margin)
+            raise
 
 
 @dataclass(frozen=True)
@@ -166,6 +173,7 @@ def leaving_nodes(
             agent=view.agent,
             say=say,
             direct=SilentNode(machine.host.name, machine.instance, provider),
+            is_active=node["availability"] == "active",
             depends=(machine.host.key, *machine.host.after, *behind, *chain),
         )
         resources.append(resource)

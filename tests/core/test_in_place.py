@@ -18,6 +18,8 @@ from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Host, Size
 from bootstrap.model.cluster import Packages as Source
 from bootstrap.providers.base import Fault
+from bootstrap.swarm import containers
+from tests.cli.commands.test_silent_nodes import FakeTime
 from tests.core.test_replace import KilledError, watched
 from tests.fakes.engines import HOLD, HostRunner, Packages, Racks, racks, with_docker
 
@@ -125,6 +127,20 @@ def test_the_managers_are_checked_again_after_waiting_for_other_package_tools() 
 
     drains = [call for call in found.calls if call == ("drain", "n-prod-managers-b-1")]
     assert (len(drains), found.versions(), in_service(found)) == (3, {"26.1.5"}, True)
+
+
+def test_no_engine_is_upgraded_while_a_node_without_reports_has_a_container(monkeypatch) -> None:
+    one, found = racks(3, web=Size.of(1))
+    monkeypatch.setattr(containers, "time", FakeTime())
+    found.world.silent["prod-web-1"] = ["shop_queue \n"]
+
+    with pytest.raises(BootstrapError, match="a container of shop_queue still runs"):
+        done(one)
+    assert ("install" in found.hosts["prod-web-1"].steps, in_service(found)) == (False, True)
+
+    found.world.silent["prod-web-1"] = [""]
+    done(one)
+    assert found.versions() == {"26.1.5"}
 
 
 def test_a_machine_that_is_added_meanwhile_is_upgraded_too() -> None:

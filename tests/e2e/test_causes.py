@@ -115,7 +115,7 @@ def assert_causes_are_named(face):
     assert "limits.memory" in await_entry(face, "app_hungry .*killed for lack of memory, with a limit of 32 MiB")["fix"]
     assert "limits.memory" in await_entry(face, "process_killed: .*app_parent", "notes")["fix"]
     await_entry(face, "app_sick .*its health check fails: no database")
-    await_entry(face, "app_polite .*stopped by the engine; its health check fails: exit code 1")
+    await_entry(face, "app_polite fail repeatedly: .*stopped by the engine; its health check fails: exit code 1")
     assert "lost the queue" in run_cure(face, await_entry(face, r"service_failing: .*app_quitter .*exit \(3\)"))
     for _ in range(6):  # also while their tasks run
         text = face.run("status", str(face.file), "--check", code=3).stdout

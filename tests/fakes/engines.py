@@ -117,7 +117,8 @@ class HostRunner(FakeRunner):
         held = str(node["labels"].get(HOLD, ""))
         if verb == "drain":
             marked = held if held.startswith("upgrade") else f"upgrade:{node['availability']}" if held else "upgrade"
-            return self.world.mark(node_id, "drain", {HOLD: marked})
+            self.world.mark(node_id, "drain", {HOLD: marked})
+            return {"unconfirmed": True} if node["hostname"] in self.world.silent else {}
         by_hand = held.partition(":")[2]
         return self.world.mark(node_id, by_hand or "active", {HOLD: "by-hand"} if by_hand else {})
 

@@ -226,7 +226,7 @@ class FakeRunner:
             return self._describe_tasks(verb, document)
         if verb == "backup":
             return self._back_up(rest, document)
-        is_kept = "--if-confirmed" in rest and rest[0][2:] in world.silent
+        is_kept = rest[-2:] == ["--if-silent", "return"] and rest[0][2:] in world.silent
         if verb in {"drain", "activate"} or is_kept:
             held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
             world.mark(rest[0], "active" if verb == "activate" else "drain", held)

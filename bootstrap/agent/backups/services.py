@@ -126,8 +126,12 @@ def _finish(context: Context, services: list[Service]) -> bool:
     return not left
 
 
+def list_started(engine: Engine, names: Collection[str]) -> list[str]:
+    return [service.name for service in _read(engine, names) if not is_kept_stopped(service)]
+
+
 def require_stopped(engine: Engine, names: Collection[str]) -> None:
-    if started := [service.name for service in _read(engine, names) if not is_kept_stopped(service)]:
+    if started := list_started(engine, names):
         raise AgentError(f"service {started[0]} was started meanwhile", code="not_stopped")
 
 

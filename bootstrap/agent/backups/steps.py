@@ -112,14 +112,19 @@ class Steps:
         return self.run["place"]
 
     def stop(self, specs: list[Spec]) -> None:
+        """A new leader does not wait again for containers that have ended: the command line may be gone."""
+        names = services.list_unfinished(self.engine, [spec["Name"] for spec in specs])
+        if self.run.get("stopping") is not False or services.list_started(self.engine, names):
+            self._stop(specs, names)
+        self._kept_stopped = names
+
+    def _stop(self, specs: list[Spec], names: list[str]) -> None:
         self._mark_stopping(True)
         if self.item["kind"] == VOLUME:
             self._await_former_users({spec["Name"] for spec in specs})
-        names = services.list_unfinished(self.engine, [spec["Name"] for spec in specs])
         if specs:
             witnesses = Witnesses(self.context, self.inbox, self.run, self.change)
             services.stop(self.context, witnesses, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
-        self._kept_stopped = names
         self._mark_stopping(False)
 
     def _mark_stopping(self, is_stopping: bool) -> None:

@@ -65,7 +65,7 @@ class Run(Request, total=False):
     started: float
     epoch: int  # of the control object
     place: Place
-    stopping: bool  # it waits for the containers of its services
+    stopping: bool  # it waits for the containers of its services; false once they have ended
     question: Question | None  # for the command line: see witnesses.py
     answer: Answer
 

@@ -12,7 +12,7 @@ from typing import Callable
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.leader.running import START_TIME, UNREPORTED, is_current, list_possible
+from bootstrap.agent.leader.running import START_TIME, UNREPORTED, is_current, list_possible, measure_stop
 from bootstrap.agent.protocol.backups import RESTORE, Question
 from bootstrap.agent.protocol.machine import REPORT_INTERVAL
 from bootstrap.agent.reports.inbox import Inbox
@@ -32,7 +32,7 @@ class Witnesses:
 
     def __init__(self, context: Context, inbox: Inbox, run: Run, change: Change) -> None:
         self._context, self._inbox, self._run, self._change = context, inbox, run, change
-        self._silent_since: float | None = None
+        self._is_restore = run["kind"] == RESTORE
         self.silent: dict[str, str] = {}  # the hostnames of those that are neither heard nor found empty, by node ID
         self.begin()
 
@@ -40,25 +40,28 @@ class Witnesses:
         """Services are stopped now, so nothing that was seen before counts."""
         self._stopped, self._question_id = self._context.clock.now(), os.urandom(4).hex()
         self._found_empty: set[str] = set()
+        self._silent_since: float | None = None
+        self._is_asking_early = False  # then an answer only shows that a node can be reached
 
     def are_ready(self, services: list[Service]) -> bool:
-        """Whether these services may be stopped: a backup stops none in vain. Raises AgentError."""
-        if self._run["kind"] == RESTORE:
-            return True
-        self._find_silent(self._list(services))
+        """Whether these services may be stopped, which must not be in vain. Raises AgentError."""
+        self._is_asking_early = True
+        self._find_silent(self._list(services), ())
+        self._limit_silence()
         return not self.silent
 
     def see_containers(self, names: Collection[str], services: list[Service]) -> bool:
         """`names` can include a removed service. Raises AgentError."""
-        if any(has_live_tasks(self._context.engine, service) for service in services):
+        if self._is_asking_early:  # another program has stopped the services meanwhile
+            self.begin()
+        waited = self._context.clock.now() - self._stopped
+        if waited < START_TIME or any(has_live_tasks(self._context.engine, service) for service in services):
             return True
-        waited, concerned = self._context.clock.now() - self._stopped, self._list(services)
-        if waited < START_TIME:
-            return bool(concerned)
-        self._find_silent(concerned)
-        if self._run["kind"] == RESTORE:
-            self._ask(names)
-        read = self._inbox.read_containers
+        concerned, read = self._list(services), self._inbox.read_containers
+        self._find_silent(concerned, names)
+        # After a failure the services start again, and two containers must not use the volume.
+        if not self._is_restore and all(waited >= measure_stop(service.template) for service in services):
+            self._limit_silence()
         if any(name in names for node in self._inbox.list_recent() for name in read(node)["services"].values()):
             return True
         return not all(is_current(read(node), waited) for node in concerned.keys() - self._found_empty)
@@ -68,28 +71,31 @@ class Witnesses:
         place, found = self._run.get("place"), self._context.engine.nodes()
         if place and not is_shared(place["mount"]):
             found = [node for node in found if node["ID"] == place["node"]]
-        elif self._run["kind"] != RESTORE:  # another node's closed port must not end all backups
-            found = [node for node in found if any(list_possible(services, node))]
+        elif not self._is_restore:  # another node's closed port must not end all backups
+            found = [
+                node for node in found if node["Spec"]["Availability"] != "drain" and any(list_possible(services, node))
+            ]
         return {node.id: node.hostname for node in map(nodes.parse, found) if node.hostname and node.state != "down"}
 
-    def _find_silent(self, concerned: dict[str, str]) -> None:
-        now, unheard = self._context.clock.now(), concerned.keys() - self._found_empty
-        self.silent = {node: concerned[node] for node in unheard if self._inbox.read_containers(node)["age_s"] is None}
-        if not self.silent:
-            self._silent_since = None
-        elif self._silent_since is None:
-            self._silent_since = now
-        elif self._run["kind"] != RESTORE and now - self._silent_since >= REPORT_TIMEOUT:
-            what = f"{min(self.silent.values())} has not reported its containers ({UNREPORTED})"
-            raise AgentError(what, fix="`bootstrap doctor FILE` shows the cause", code="not_stopped")
-
-    def _ask(self, names: Collection[str]) -> None:
-        """Put the silent nodes into the ledger, and take the command line's answer from there."""
-        active = CONFIGS.read_existing(self._context.engine).ledger["active"] or self._run
-        if (answer := active.get("answer")) and answer["id"] == self._question_id:
+    def _find_silent(self, concerned: dict[str, str], names: Collection[str]) -> None:
+        """In a restore, they are put into the ledger, where the command line answers. Without `names`, it only reaches them."""
+        active = self._is_restore and CONFIGS.read_existing(self._context.engine).ledger["active"]
+        if active and (answer := active.get("answer")) and answer["id"] == self._question_id:
             self._found_empty.update(answer["nodes"])
-        volume = self._run["name"] if "place" in self._run else ""
-        left = sorted(self.silent.keys() - self._found_empty)
-        question = Question(id=self._question_id, nodes=left, services=sorted(names), volume=volume) if left else None
-        if question != active.get("question"):
+        unheard = concerned.keys() - self._found_empty
+        self.silent = {node: concerned[node] for node in unheard if self._inbox.read_containers(node)["age_s"] is None}
+        self._silent_since = (self._silent_since or self._context.clock.now()) if self.silent else None
+        volume = self._run["name"] if "place" in self._run and not self._is_asking_early else ""
+        asked = Question(id=self._question_id, nodes=sorted(self.silent), services=sorted(names), volume=volume)
+        if active and (question := asked if self.silent else None) != active.get("question"):
             self._change(lambda ledger: {**ledger, "active": {**(ledger["active"] or active), "question": question}})
+
+    def _limit_silence(self) -> None:
+        if self._silent_since is None or self._context.clock.now() - self._silent_since < REPORT_TIMEOUT:
+            return
+        name = min(self.silent.values())
+        what, fix = f"{name} has not reported its containers ({UNREPORTED})", "`bootstrap doctor FILE` shows the cause"
+        if self._is_restore:
+            what += ", and the command line has not reached it, so no service is stopped"
+            fix += f"; repair or remove {name}, then run the same command again and keep it running"
+        raise AgentError(what, fix=fix, code="not_stopped")

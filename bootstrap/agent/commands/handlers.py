@@ -108,14 +108,14 @@ def _leave_swarm(context: Context) -> None:
         context.engine.leave()
 
 
-def drain(context: Context, node_id: str, hold: bool, upgrade: bool, timeout: float) -> Any:
+def drain(context: Context, node_id: str, *, hold: bool, upgrade: bool, timeout: float, if_silent: str) -> Any:
     from bootstrap.agent.leader import removal
 
     from .upgrade import suspend
 
     if upgrade:
-        return suspend(context, node_id, timeout)
-    return {"drained": True, **removal.drain(context, node_id, timeout, hold)}
+        return suspend(context, node_id, timeout, if_silent)
+    return {"drained": True, **removal.drain(context, node_id, timeout, hold, if_silent)}
 
 
 def activate(context: Context, node_id: str, upgrade: bool) -> answers.Done:

@@ -11,6 +11,7 @@ from bootstrap.agent.leader import duties, emptying
 from bootstrap.agent.leader.running import Running, find_running
 from bootstrap.agent.protocol.answers import Done, Emptied
 from bootstrap.agent.protocol.names import HOLD_FOR_UPGRADE, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, is_suspended
+from bootstrap.agent.protocol.verbs import ESTIMATE
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import APPLIED, Node
 from bootstrap.agent.swarm.watch import Watch
@@ -19,7 +20,7 @@ from bootstrap.agent.this_node import observe
 from .moves import FAILING_TIMEOUT, list_late
 
 
-def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
+def suspend(context: Context, node_id: str, timeout: float, if_silent: str = ESTIMATE) -> Emptied:
     """Move the tasks off a node, drain it, and wait until its engine may stop: it has no tasks, and all other managers are stable.
 
     Before that, the services get the tasks back that an earlier drain has moved. Raises AgentError after `timeout`
@@ -30,9 +31,9 @@ def suspend(context: Context, node_id: str, timeout: float) -> Emptied:
     answer = emptying.empty(context, node_id, end - context.clock.now(), "the node's engine is upgraded")
     nodes.change(context.engine, node_id, _drain)
     drained = context.clock.now()
-    left = _wait(context, end, lambda: _find_obstacle(context, watch, node_id, drained))
+    left = _wait(context, end, lambda: _find_obstacle(context, watch, node_id, drained, if_silent))
     nodes.barrier(context.engine, observe(context).node_id)
-    return {"drained": True, **answer, **({"unconfirmed": True} if left.is_estimate else {})}
+    return {"drained": True, **answer, **({"unconfirmed": True} if left.is_unconfirmed else {})}
 
 
 def _drain(spec: dict[str, Any]) -> None:
@@ -89,7 +90,7 @@ def _missing_tasks(context: Context) -> Callable[[], Running]:
     return reason
 
 
-def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float) -> Running:
+def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float, if_silent: str) -> Running:
     """Why the node's engine must not stop yet."""
     all_nodes = watch.sample()
     node = nodes.find(all_nodes, node_id)
@@ -100,7 +101,7 @@ def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float)
             return Running(f"these managers are not stable: {', '.join(names)}")
     if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
         return Running()
-    return find_running(context, node_id, context.clock.now() - drained)
+    return find_running(context, node_id, context.clock.now() - drained, estimates=if_silent == ESTIMATE)
 
 
 def _describe(node: Node, watch: Watch) -> str:

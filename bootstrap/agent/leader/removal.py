@@ -14,6 +14,7 @@ from bootstrap.agent.metadata import list_machines
 from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.control import Control, timer
 from bootstrap.agent.protocol.names import LABEL_HOLD
+from bootstrap.agent.protocol.verbs import ESTIMATE, RETURN
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.lease import Lease, held
@@ -30,7 +31,7 @@ _DEMOTION_TIMEOUT = 30.0  # seconds that a demotion may take
 Gate = Callable[[], Optional[str]]
 
 
-def drain(context: Context, node_id: str, timeout: float, hold: bool = False) -> Emptied:
+def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if_silent: str = ESTIMATE) -> Emptied:
     """Move the tasks off a node, drain it and wait until no task is left.
 
     Raises AgentError after `timeout` seconds.
@@ -40,9 +41,9 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False) ->
     nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
     drained = context.clock.now()
     while True:
-        left = _find_left(context, node_id, drained)
+        left = _find_left(context, node_id, drained, estimates=if_silent == ESTIMATE)
         if not left.why:
-            return {**answer, "unconfirmed": True} if left.is_estimate else answer
+            return {**answer, "unconfirmed": True} if left.is_unconfirmed else answer
         if context.clock.now() >= end:
             fix = f"run `bootstrap ssh FILE {node_id} -- docker ps` to see which tasks do not stop, or allow more time with `timeouts.drain`"
             what = f"after {timeout:g} s, {left.why}"
@@ -50,7 +51,7 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False) ->
         context.clock.sleep(1)
 
 
-def _find_left(context: Context, node_id: str, drained: float) -> Running:
+def _find_left(context: Context, node_id: str, drained: float, *, estimates: bool) -> Running:
     """What still runs on a node. Waits for an election, and for a node that has lost its connection.
 
     A node that stays down has none, although swarm shows its last tasks as running for a day.
@@ -58,7 +59,7 @@ def _find_left(context: Context, node_id: str, drained: float) -> Running:
 
     def look() -> tuple[bool, Running]:
         node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
-        return node.state == "down", find_running(context, node_id, context.clock.now() - drained)
+        return node.state == "down", find_running(context, node_id, context.clock.now() - drained, estimates=estimates)
 
     end = context.clock.now() + _RECONNECT_TIMEOUT
     while True:
@@ -73,10 +74,10 @@ def _find_left(context: Context, node_id: str, drained: float) -> Running:
         context.clock.sleep(1)
 
 
-def remove(context: Context, node_id: str, timeout: float, if_confirmed: bool = False) -> Emptied:
-    """Drain, demote and remove a node; can be repeated. Raises Refused if the guard forbids it.
+def remove(context: Context, node_id: str, timeout: float, if_silent: str = ESTIMATE) -> Emptied:
+    """Drain, demote and remove a node; can be repeated.
 
-    With `if_confirmed`, the node is only drained if the end of its containers is an estimate.
+    Raises Refused if the guard forbids it.
     """
     own_id = observe(context).node_id
     if node_id == own_id:
@@ -92,22 +93,22 @@ def remove(context: Context, node_id: str, timeout: float, if_confirmed: bool = 
     machines = list_machines(context.metadata, named_instances(control, all_nodes))
     proven = proven_gone(control, identify(control, all_nodes, machines), machines)
     try:
-        answer = _remove_guarded(context, watch, node, proven, timeout, if_confirmed=if_confirmed)
+        answer = _remove_guarded(context, watch, node, proven, timeout, if_silent=if_silent)
     except AgentError as error:  # also the swarm's own refusals
         if node.member and _is_demoted_by_leader(context, node_id, error):
-            return remove(context, node_id, timeout, if_confirmed)
+            return remove(context, node_id, timeout, if_silent)
         _give_back(context, node)
         raise
     return {"removed": True, **answer}
 
 
 def _remove_guarded(
-    context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float, *, if_confirmed: bool
+    context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float, *, if_silent: str
 ) -> Emptied:
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
-    answer = _empty(context, node.id, timeout) if node.state in workload.PRESENT else {"emptied": True}
-    if if_confirmed and answer.get("unconfirmed"):
+    answer = _empty(context, node.id, timeout, if_silent) if node.state in workload.PRESENT else {"emptied": True}
+    if if_silent == RETURN and answer.get("unconfirmed"):
         return {**answer, "removed": False}
     if node.member:  # the samples may have become too old during the drain
         _wait_for_guard(context, watch, watch.control, node.id, proven)
@@ -262,9 +263,9 @@ def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: s
         context.clock.sleep(watch.history.pause)
 
 
-def _empty(context: Context, node_id: str, timeout: float) -> Emptied:
+def _empty(context: Context, node_id: str, timeout: float, if_silent: str) -> Emptied:
     try:
-        return {"emptied": True, **drain(context, node_id, timeout)}
+        return {"emptied": True, **drain(context, node_id, timeout, if_silent=if_silent)}
     except AgentError as error:
         if error.code != "drain_timeout":
             raise

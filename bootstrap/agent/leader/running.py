@@ -1,8 +1,8 @@
 """Find the containers that still stop on a node, including those whose tasks swarm has forgotten.
 
 Any write to a service, and any election, deletes the tasks of its removed replicas, even while their containers stop.
-Then only their node reports them. Without such a report, the agent can only wait for the end of their grace period.
-It then says that this was an estimate, and the command line asks the node itself: see swarm/containers.py.
+Then only their node reports them. Without such a report, the command line asks the node itself: see swarm/containers.py.
+If it cannot, as in a scale-in, only the end of their grace period suggests that they are gone.
 
 `waited` is the number of seconds since the node was drained, or since the services were stopped.
 """
@@ -14,7 +14,7 @@ from typing import Callable, NamedTuple
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.protocol.constraints import all_hold
-from bootstrap.agent.protocol.machine import REPORT_PORT, UNLISTED, Containers
+from bootstrap.agent.protocol.machine import REPORT_INTERVAL, REPORT_PORT, UNLISTED, Containers
 from bootstrap.agent.reports.inbox import INBOX, read_from_resident
 from bootstrap.agent.stacks.moved import without_move
 from bootstrap.agent.stacks.stopped import without_stop
@@ -34,7 +34,7 @@ class Running(NamedTuple):
     """What keeps the machine of a drained node from stopping."""
 
     why: str = ""  # empty if nothing does
-    is_estimate: bool = False  # only time has shown that
+    is_unconfirmed: bool = False  # no report has shown that
 
 
 def read_received(_: Context, node_id: str) -> Containers:
@@ -60,10 +60,16 @@ def list_possible(services: Iterable[Service], node: Spec) -> Iterator[tuple[Ser
         yield from ((service, own) for own in map(template_of, specs) if all_hold(own.constraints, facts))
 
 
+def measure_stop(template: Template) -> float:
+    """The seconds after its stop in which a container ends."""
+    return template.grace_period / 1e9 + _KILL_TIME
+
+
 def find_running(
-    context: Context, node_id: str, waited: float, read: Callable[[Context, str], Containers] = ask_resident
-) -> Running:
-    """What is left on a drained node. Raises EngineError."""
+    context: Context, node_id: str, waited: float, read: Callable[[Context, str], Containers] = ask_resident, *,
+    estimates: bool = True,
+) -> Running:  # fmt: skip
+    """What is left on a drained node. Unless it `estimates`, one without reports is unconfirmed at once. Raises EngineError."""
     engine, tasks = context.engine, read_node_tasks(context.engine, node_id)
     if listed := count_running(tasks):
         return Running(f"{listed} tasks still run on it")
@@ -72,19 +78,20 @@ def find_running(
         return Running(f"{len(forgotten)} tasks still run on it")
     if is_current(reported, waited):
         return Running()
+    if reported["age_s"] is None and not estimates:
+        return Running("a container may still start on it" * (waited < START_TIME), is_unconfirmed=True)
+    if (reported["age_s"] or 0.0) > REPORT_INTERVAL + START_TIME:
+        return Running("its next report is overdue")
     name, left = _find_last_stop(context, engine.request("GET", f"/nodes/{node_id}"), waited)
-    if left <= 0:
-        return Running(is_estimate=reported["age_s"] is None)
-    return Running(
-        f"the node has not reported its containers ({UNREPORTED}), so for {left:.0f} s more, one of {name} may still run"
-    )
+    why = f"the node has not reported its containers ({UNREPORTED}), so for {left:.0f} s more, one of {name} may still run"
+    return Running(why * (left > 0), is_unconfirmed=reported["age_s"] is None)
 
 
 def _find_last_stop(context: Context, node: Spec, waited: float) -> tuple[str, float]:
     """The service whose forgotten task could end last on this node, and in how many seconds."""
     now = context.clock.wall()
     left = (
-        (service.name, own.grace_period / 1e9 + _KILL_TIME - max(waited, now - (parse_stamp(service.changed) or now)))
-        for service, own in list_possible(list_services(context.engine), node)
+        (service.name, measure_stop(template) - max(waited, now - (parse_stamp(service.changed) or now)))
+        for service, template in list_possible(list_services(context.engine), node)
     )
     return max(left, key=lambda entry: entry[1], default=("", 0.0))

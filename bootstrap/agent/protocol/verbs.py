@@ -50,6 +50,10 @@ VARIANTS: dict[str, Any] = {}  # the options of an argument whose choices are th
 _NAME: Argument = ("name", {"metavar": "NAME"})
 _NODE: Argument = ("node", {"metavar": "NODE_ID"})
 _TIMEOUT: Argument = ("--timeout", {"type": float, "default": 900.0, "help": "seconds"})
+# What follows the drain of a node that does not report its containers: a wait for their grace periods, the answer
+# `unconfirmed` so that the command line can ask the node, or the next step because it has done so.
+ESTIMATE, RETURN, CONTINUE = "estimate", "return", "continue"
+_IF_SILENT: Argument = ("--if-silent", {"choices": (ESTIMATE, RETURN, CONTINUE), "default": ESTIMATE})
 _SECONDS: Argument = ("--seconds", {"type": float, "default": 0.0})
 _STEP: Argument = ("step", {"metavar": "STEP"})
 _IN_MAIN = ""  # `__main__` has the function, and runs it without this file, so that a new node starts sooner
@@ -94,12 +98,11 @@ STATUS: Verb[None, Report] = Verb("status", "print what this node knows about it
 
 # Moves of tasks, on a manager
 DRAIN: Verb[None, answers.Emptied] = Verb("drain", "move all tasks off a node",
-    "commands.handlers:drain", _NODE, _flag("--hold"), _flag("--upgrade"), _TIMEOUT)
+    "commands.handlers:drain", _NODE, _flag("--hold"), _flag("--upgrade"), _TIMEOUT, _IF_SILENT)
 ACTIVATE: Verb[None, Done] = Verb("activate", "give a node the availability that the inventory sets for it",
     "commands.handlers:activate", _NODE, _flag("--upgrade"))
 REMOVE: Verb[None, answers.Emptied] = Verb("remove", "drain, demote and remove a node",
-    "leader.removal:remove", _NODE, _TIMEOUT,
-    _flag("--if-confirmed", "only drain it if it does not report that its containers have ended"))
+    "leader.removal:remove", _NODE, _TIMEOUT, _IF_SILENT)
 INTERRUPTIONS: Verb[requests.Absences, dict[str, list[answers.Interruption]]] = Verb("interruptions",
     "print the services that lose tasks if nodes are out of service; JSON on stdin",
     "commands.moves:list_interruptions", STDIN)  # steps

@@ -9,9 +9,9 @@ import re
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar, NamedTuple, Self
+from typing import ClassVar, NamedTuple, Self
 
 from bootstrap.agent.guard import is_pair
 from bootstrap.agent.health import may_respond
@@ -20,7 +20,6 @@ from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, timer
 from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.status import NodeStatus
-from bootstrap.agent.protocol.verbs import Verb
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.operations.remove import apply_single, leads
@@ -37,7 +36,7 @@ from bootstrap.model.resource import Action, Change, Disruption, FieldChange, On
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
-from bootstrap.swarm.containers import SilentNode
+from bootstrap.swarm.containers import SilentNode, call_drain
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
@@ -329,7 +328,7 @@ class EngineUpgrade(OnlyUpdated):
             reach("upgrade.suspended")
             # Both steps take minutes, in which it may have been elected.
             if self.postponed is not None and leads(self.session, {"id": self.id, "hostname": self.name}):
-                self._ask(verbs.ACTIVATE)
+                self._activate()
                 self.postponed.add(self.id)
                 return
             # Until then the engine runs, and if this takes long, another manager may have failed.
@@ -340,7 +339,7 @@ class EngineUpgrade(OnlyUpdated):
                 reach("upgrade.rebooted")
             self._wait(lambda: not self._is_ready(), float(timeouts.healthy), "the node is not ready after its upgrade")
             reach("upgrade.ready")
-            self._ask(verbs.ACTIVATE)
+            self._activate()
         except BootstrapError as error:
             self._end(error)
             raise
@@ -353,20 +352,29 @@ class EngineUpgrade(OnlyUpdated):
             + 4 * timer(self.session.provider.control() or NO_CONTROL, "stable")
         )
         began = time.monotonic()
-        if self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + AGENT_TIMEOUT).get("unconfirmed"):
-            node = SilentNode(self.name, self.host.machine, self.session.provider)
-            node.await_empty(began, timeout)
-            # Another manager may have failed meanwhile.
-            self._ask(verbs.DRAIN, "--timeout", f"{timeout:g}", timeout=timeout + AGENT_TIMEOUT)
+        if self._drain(timeout).get("unconfirmed"):
+            SilentNode(self.name, self.host.machine, self.session.provider).await_empty(began, timeout)
+            self._drain(timeout)  # another manager may have failed meanwhile
 
-    def _ask(self, verb: Verb[None, Any], *options: str, timeout: float = AGENT_TIMEOUT) -> Emptied:
-        try:
-            answer: Emptied = self.session.ask().agent.call(verb, self.id, "--upgrade", *options, timeout=timeout)
-        except CommandFailed as error:  # agents of earlier releases do not know the option
-            error.fix = f"run `bootstrap up {self.session.cluster.file}`, then the same command again"
-            raise
+    def _drain(self, timeout: float) -> Emptied:
+        agent, arguments = self.session.ask().agent, (self.id, "--upgrade", "--timeout", f"{timeout:g}")
+        with self._advising_up():
+            answer = call_drain(agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + AGENT_TIMEOUT)
         report_interrupted(answer, self.name, self.session.say)
         return answer
+
+    def _activate(self) -> None:
+        with self._advising_up():
+            self.session.ask().agent.call(verbs.ACTIVATE, self.id, "--upgrade", timeout=AGENT_TIMEOUT)
+
+    @contextmanager
+    def _advising_up(self) -> Iterator[None]:
+        """Agents of earlier releases do not know `--upgrade`."""
+        try:
+            yield
+        except CommandFailed as error:
+            error.fix = f"run `bootstrap up {self.session.cluster.file}`, then the same command again"
+            raise
 
     def _restart_host(self) -> None:
         before = self.host.boot_id()
@@ -409,6 +417,6 @@ class EngineUpgrade(OnlyUpdated):
         stays = f"{self.name} stays drained until the same command succeeds"
         with suppress(BootstrapError):
             if error.code not in {"unreachable", "timeout"} and self._is_ready():
-                self._ask(verbs.ACTIVATE)
+                self._activate()
                 stays = f"{self.name} is in service again"
         error.fix = "; ".join(filter(None, [error.fix, stays]))

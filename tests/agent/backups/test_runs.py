@@ -59,16 +59,52 @@ def test_a_restore_waits_for_tasks_that_stop_slowly_on_a_node_without_reports(sl
 
 
 @pytest.mark.parametrize("name", [FILES, DB])
-@pytest.mark.parametrize("answers", [None, {"id": "earlier"}, {"nodes": ["m2"]}], ids=["none", "old", "other node"])
+@pytest.mark.parametrize("answers", [{"id": "earlier"}, {"nodes": ["m2"]}], ids=["old", "other node"])
 def test_nothing_is_restored_unless_the_end_of_the_containers_is_seen(slow, name, answers):
     slow.machine, slow.grace, slow.data[name] = None, 1, "newer"
     slow.clock.sleep(60)
-    if answers:
-        answer_questions(slow, **answers)
+    answer_questions(slow, lambda question: answers if question["services"] else {})
 
     assert "sends no reports, and the command line has not seen" in restore(slow, name, delete_anonymous=True)["error"]
 
     assert (slow.data[name], slow.running()) == ("newer", {"shop_web", DB})
+
+
+@pytest.mark.parametrize("name", [FILES, DB])
+def test_a_restore_stops_nothing_unless_the_command_line_reaches_a_silent_node(slow, name):
+    slow.machine = None
+    slow.clock.sleep(60)
+
+    assert "has not reached it, so no service is stopped" in restore(slow, name, delete_anonymous=True)["error"]
+
+    assert (slow.specs()[0], slow.stopping) == (SLOW, {})
+
+
+def test_a_new_leader_does_not_ask_again_once_the_containers_have_ended(slow):
+    slow.machine, slow.data[FILES] = None, "newer"
+    slow.clock.sleep(60)
+    answer_questions(slow, lambda _: {"nodes": []} if slow.leader == "m2" else {})
+
+    def elect(_, call):
+        if slow.data[FILES] == "files":
+            slow.leader, slow.around = "m2", lambda _, call: call()
+        return call()
+
+    slow.around = elect
+    assert (restore(slow, delete_anonymous=True)["error"], slow.leader) == ("", "m2")
+
+
+def test_a_restore_waits_for_reported_containers_of_a_node_that_is_down(slow):
+    forget_stopping_tasks(slow)
+    wait = slow.clock.meanwhile
+
+    def lose_heartbeat():
+        wait()
+        is_stopping = slow.clock.now() < max(slow.stopping.values(), default=0)
+        slow.members["w1"]["Status"]["State"] = "down" if is_stopping else "ready"
+
+    slow.clock.meanwhile = lose_heartbeat
+    assert (restore(slow)["error"], slow.overlaps) == ("", set())
 
 
 @pytest.mark.parametrize(("name", "nodes", "volume"), [(FILES, {"w1"}, FILES), (DB, None, "")])
@@ -79,10 +115,10 @@ def test_a_restore_asks_about_the_volumes_node_or_else_about_all(slow, name, nod
 
     assert not restore(slow, name, delete_anonymous=True)["error"]
 
-    assert (set(asked[0]["nodes"]), asked[0]["volume"]) == (nodes or set(slow.members), volume)
+    assert (set(asked[-1]["nodes"]), asked[-1]["volume"]) == (nodes or set(slow.members), volume)
 
 
-def answer_questions(swarm, **changed):
+def answer_questions(swarm, change=lambda _: {}):
     """As the command line does. Returns a list that gets the questions."""
     wait, asked = swarm.clock.meanwhile, []
 
@@ -91,7 +127,7 @@ def answer_questions(swarm, **changed):
         if question := (CONFIGS.read_existing(swarm).ledger["active"] or {}).get("question"):
             asked.append(question)
             empty = [node for node in question["nodes"] if not swarm.list_users(node, question["services"])]
-            data.answer(swarm.context, {"id": question["id"], "nodes": empty, **changed})
+            data.answer(swarm.context, {"id": question["id"], "nodes": empty, **change(question)})
 
     swarm.clock.meanwhile = answer
     return asked
@@ -124,13 +160,16 @@ def test_a_backup_fails_if_the_reports_end_while_its_tasks_stop(slow, reports):
         if reports == "incomplete":
             slow.inbox._reports["w1"] = received, {**report, "containers": None}
         elif reports == "outdated":
-            slow.inbox._reports["w1"] = min(slow.stopping.values()) - slow.grace, {**report, "containers": {}}
+            slow.inbox._reports["w1"] = began, {**report, "containers": {}}
 
-    forget_stopping_tasks(slow, spoil)
-    before = list(slow.snapshots)
+    forget_stopping_tasks(slow)
+    wait = slow.clock.meanwhile
+    slow.clock.meanwhile = lambda: (wait(), slow.forgotten and spoil())
+    before, began = list(slow.snapshots), slow.clock.now()
 
     assert "w1 has not reported its containers" in slow.finish(slow.ask("backup", FILES))["error"]
     assert (slow.snapshots, slow.specs()[0]) == (before, SLOW)
+    assert slow.clock.now() - began >= slow.grace  # or its new container would have met the old one
 
 
 def test_a_silent_node_that_cannot_run_the_services_does_not_keep_them_stopped(slow):

@@ -132,10 +132,19 @@ def test_the_answer_says_whether_the_end_is_an_estimate(worker, action, containe
 
 
 def test_an_unconfirmed_node_can_be_kept_until_the_command_line_has_asked_it(worker):
-    worker.report, context = None, worker.cluster.leader.context
+    worker.report, context, began = None, worker.cluster.leader.context, worker.clock.now()
+    worker.scale_down()
 
-    assert removal.remove(context, worker.id, 300, if_confirmed=True)["removed"] is False
+    assert removal.remove(context, worker.id, 300, "return")["removed"] is False
     assert worker.cluster.nodes()[WORKER]["Spec"]["Availability"] == "drain"
 
-    assert removal.remove(context, worker.id, 300)["removed"] is True
+    assert removal.remove(context, worker.id, 300, "continue")["removed"] is True
     assert WORKER not in worker.cluster.nodes()
+    assert worker.clock.now() - began < 10  # neither call has waited for the grace period
+
+
+def test_an_overdue_report_confirms_nothing(worker):
+    worker.speak()
+    worker.report = None
+    worker.clock.sleep(10)
+    assert removal.drain(worker.cluster.leader.context, worker.id, 300)["unconfirmed"]

@@ -1,13 +1,11 @@
 """Commands ask a node for its containers if the managers get no reports from it."""
 
 import time
-from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from bootstrap.core.operations import data
-from bootstrap.errors import EXIT_USAGE
+from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.remote.runner import Result
 from bootstrap.swarm import containers
@@ -18,15 +16,20 @@ from tests.fakes.provider import FakeRunner
 NODE, STOPPING = "prod-web-1", "shop_queue \n"
 
 
+class FakeTime:
+    slept = 0.0
+
+    def monotonic(self):
+        return time.monotonic() + self.slept
+
+    def sleep(self, seconds):
+        self.slept += seconds
+
+
 @pytest.fixture
 def cluster(monkeypatch):
-    monkeypatch.setattr(containers, "time", SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: None))
+    monkeypatch.setattr(containers, "time", FakeTime())
     return formed(web=Size(1, 4, 3))
-
-
-def with_drain_timeout(session, seconds):
-    pools = tuple(replace(pool, timeouts=replace(pool.timeouts, drain=seconds)) for pool in session.cluster.pools)
-    return replace(session, cluster=replace(session.cluster, pools=pools))
 
 
 @pytest.mark.parametrize("words", [["drain"], ["remove", "--yes"], ["replace", "--yes"]])
@@ -49,7 +52,7 @@ def test_a_command_waits_until_the_node_has_no_container(cluster, monkeypatch, w
 ])  # fmt: skip
 def test_drain_fails_but_a_broken_machine_can_be_removed(cluster, fault, message):
     session, world = cluster
-    world.silent[NODE], say = [STOPPING], speaker(with_drain_timeout(session, 0))
+    world.silent[NODE], say = [STOPPING], speaker(session)
     world.unreachable |= {NODE} if fault == "unreachable" else set()
 
     result = say("drain", "prod.yml", NODE)
@@ -59,11 +62,29 @@ def test_drain_fails_but_a_broken_machine_can_be_removed(cluster, fault, message
     assert (result.exit_code, message in result.stderr, NODE in world.machines) == (0, True, False), result.stderr
 
 
+@pytest.mark.parametrize("availability", ["active", "drain"])
+def test_a_node_returns_to_service_if_its_removal_is_refused_after_the_wait(cluster, monkeypatch, availability):
+    session, world = cluster
+    world.silent[NODE], world.nodes[NODE]["availability"] = [STOPPING, ""], availability
+    monkeypatch.setattr(world, "guarded", lambda _: "a manager has failed" if world.silent[NODE] == [""] else None)
+    (change,) = (change for change in plan_without(session, NODE).changes if change.resource.kind == "node")
+
+    with pytest.raises(BootstrapError, match="a manager has failed"):
+        change.resource.delete()
+
+    assert world.nodes[NODE]["availability"] == availability
+
+
+def plan_without(session, hostname):
+    session.provider.leave(next(one for one in session.provider.instances() if one.hostname == hostname), shrink=True)
+    return session.plan_up()
+
+
 def test_an_older_agent_removes_a_node_without_the_option(cluster, monkeypatch):
     (session, world), usual = cluster, FakeRunner.run
 
     def run(runner, argv, **options):
-        return Result(EXIT_USAGE) if "--if-confirmed" in argv else usual(runner, argv, **options)
+        return Result(EXIT_USAGE) if "--if-silent" in argv else usual(runner, argv, **options)
 
     monkeypatch.setattr(FakeRunner, "run", run)
     assert speaker(session)("remove", "prod.yml", NODE, "--yes").exit_code == 0

@@ -328,15 +328,12 @@ def test_commands_ask_a_node_that_sends_no_reports(create):
     """A lower grace period and a further write hide a container from the managers, and from their estimate."""
     cluster = create("bk-mute", {"notes_files": {"every": "off"}})
     face, node = cluster.face, cluster.node.hostname
-    cluster.in_volume("notes_files", "touch log")
+    cluster.in_volume("notes_files", "echo one >log")
     cluster.back_up("notes_files")
     output_of(cluster.node, "iptables -I OUTPUT -p tcp --dport 2378 -j REJECT --reject-with tcp-reset")
-    eventually(
-        "its last report to expire", lambda: "sends no reports" in face.run("drain", str(face.file), node).stderr
-    )
+    time.sleep(20)  # for this long, its last report counts
 
     def hide_late():
-        face.json("undrain", node)
         face.ssh(face.leader(), "sh", "-c", "docker service rm late; true")
         cluster.create_late(seconds=45)
         update = "docker service update -d --no-resolve-image"
@@ -352,6 +349,7 @@ def test_commands_ask_a_node_that_sends_no_reports(create):
     assert not cluster.has_late()
 
     cluster.in_volume("notes_files", "rm late")
+    face.json("undrain", node)
     hide_late()
     face.json("replace", node, "--yes")
     eventually("started services", lambda: cluster.running() == ALL)
