@@ -1,6 +1,7 @@
 """Data disks on `local`, while a service writes to one of them. Each test leaves a healthy cluster."""
 
 import os
+import re
 import subprocess
 import sys
 
@@ -104,7 +105,8 @@ def test_a_damaged_disk_is_not_formatted(face):
         assert face.ssh(HOST, "sh", "-c", "pgrep dockerd; ls -A /var/lib/docker/volumes; true") == ""
         with image.open("rb") as file:
             assert file.read(4096) == bytes(4096)
-        face.ssh(HOST, *error["fix"].split("`")[-2].split(), "-y", code=None)
+        command = error["fix"].split("`")[-2].replace("DEVICE", re.findall(r"/dev/[\w/-]+", error["what"])[0])
+        face.ssh(HOST, *command.split(), "-y", code=1)  # e2fsck(8): errors were corrected
 
 
 def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face):

@@ -47,7 +47,7 @@ def test_drain_waits_until_no_task_runs(cluster: Cluster) -> None:
 def test_removing_a_worker_twice_succeeds(cluster: Cluster) -> None:
     target = node_id(cluster, "i-05")
     context = cluster.leader.context
-    assert removal.remove(context, target, 60) == {"removed": True, "emptied": True}
+    assert removal.remove(context, target, 60) == {"removed": True, "emptied": True, "unconfirmed": True}
     assert removal.remove(context, target, 60) == {"removed": False, "emptied": True}
     assert target in cluster.control["removed"]
 
