@@ -301,7 +301,9 @@ class Session:
         )
         report_interrupted(answer, node_id, self.say)
         if answer.get("unconfirmed"):
-            find_silent(self.provider, view.nodes)[node_id].await_empty(began, timeout)
+            find_silent(self.provider, view.nodes)[node_id].await_empty(began, timeout, self.say)
+        elif answer.get("down"):
+            find_silent(self.provider, view.nodes)[node_id].check_down(self.say)
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""

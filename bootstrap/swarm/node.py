@@ -77,7 +77,7 @@ class Node(OnlyDeleted):
     def _await_empty(self, direct: SilentNode, began: float) -> str:
         """Returns how the agent goes on. A broken machine must remain replaceable, so it is removed in any case."""
         try:
-            direct.await_empty(began, self.drain)
+            direct.await_empty(began, self.drain, self.say)
         except LockedError:
             raise
         except BootstrapError as error:

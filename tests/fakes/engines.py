@@ -13,6 +13,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Instance
 from bootstrap.remote.runner import Result
+from bootstrap.swarm.containers import LIST_COMMAND
 from tests.core.formed import formed
 from tests.fakes.provider import FakeProvider, FakeRunner, World
 
@@ -85,7 +86,7 @@ class HostRunner(FakeRunner):
             self.racks.stop(self.hostname)
             host.boots, host.wants_reboot = host.boots + 1, False
             raise BootstrapError("the connection was lost", where=self.hostname, code="unreachable")
-        if argv[0] == "sh":
+        if argv[0] == "sh" and argv != LIST_COMMAND:
             assert stdin.endswith('main "$@"\n')
             return self._step(host, argv[4], [*argv[5:]])
         if argv[3:5] == ["status", "--local"]:

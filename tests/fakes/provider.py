@@ -54,8 +54,8 @@ class World:
     domain: str = ""  # that the image adds to each hostname, such as `.ec2.internal`
     mute: set[str] = field(default_factory=set)  # hostnames whose agent does not report its status
     emptied: bool = True  # whether drained tasks end in time
-    # By the hostname of a node without reports: what each `docker ps` prints there. The last output stays.
-    silent: dict[str, list[str]] = field(default_factory=dict)
+    # By the hostname of a node without reports: what each `docker ps` prints there, or None if it hangs. The last stays.
+    silent: dict[str, list[str | None]] = field(default_factory=dict)
     trail: list[dict[str, Any]] = field(default_factory=list)
     store: bool = True  # whether the audit trail can be stored
     lock: LockInfo | None = None  # the lock of another run
@@ -189,9 +189,8 @@ class FakeRunner:
     hostname: str
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        if argv == LIST_COMMAND and self.hostname not in self.world.unreachable:
-            outputs = self.world.silent[self.hostname]
-            return Result(0, outputs.pop(0) if len(outputs) > 1 else outputs[0])
+        if argv == LIST_COMMAND:
+            return self._list_containers()
         given = json.loads(stdin or "{}")
         sent = "agent" in given  # with the command
         verb, *rest = [part for part in argv[4 if sent else 3 :] if part != "--json"]
@@ -210,6 +209,13 @@ class FakeRunner:
             return Result(1, json.dumps({"error": {"code": "guard", "what": why, "where": rest[0], "fix": ""}}))
         with ONE_AT_A_TIME:
             return Result(0, json.dumps(self._do(verb, rest, json.loads(given["stdin"] or "{}") if sent else given)))
+
+    def _list_containers(self) -> Result:
+        if self.hostname in self.world.unreachable:
+            raise BootstrapError("no answer", where=self.hostname)
+        outputs = self.world.silent[self.hostname]
+        output = outputs.pop(0) if len(outputs) > 1 else outputs[0]
+        return Result(1) if output is None else Result(0, output)
 
     def _do(self, verb: str, rest: list[str], document: dict[str, Any]) -> dict[str, Any]:
         world = self.world
@@ -230,7 +236,12 @@ class FakeRunner:
         if verb in {"drain", "activate"} or is_kept:
             held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
             world.mark(rest[0], "active" if verb == "activate" else "drain", held)
-            return {"unconfirmed": True} if verb != "activate" and rest[0][2:] in world.silent else {}
+            is_down = any(one["id"] == rest[0] and one["state"] == "down" for one in world.nodes.values())
+            return (
+                {"down" if is_down else "unconfirmed": True}
+                if verb != "activate" and rest[0][2:] in world.silent
+                else {}
+            )
         return self._change(verb, rest, document)
 
     def _describe_tasks(self, verb: str, document: dict[str, Any]) -> dict[str, Any]:

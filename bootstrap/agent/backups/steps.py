@@ -86,9 +86,8 @@ class Steps:
         while (report := self.inbox.get(node)) is None or report is last:
             if self.context.clock.now() >= end:
                 what = f"{failures.read_hostnames(self.engine).get(node, node)} sends no reports to the leader"
-                raise AgentError(
-                    what, fix=f"start it and its agent, or let it reach TCP {REPORT_PORT} of the managers", code=code
-                )
+                fix = f"`bootstrap doctor FILE` shows whether its agent runs, and reaches TCP {REPORT_PORT} of the managers"
+                raise AgentError(what, fix=fix, code=code)
             self.context.clock.sleep(0.25)
             self.check()
         return report

@@ -42,6 +42,8 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if
     drained = context.clock.now()
     while True:
         left = _find_left(context, node_id, drained, estimates=if_silent == ESTIMATE)
+        if left.is_down and if_silent == RETURN:
+            return {**answer, "down": True}
         if not left.why:
             return {**answer, "unconfirmed": True} if left.is_unconfirmed else answer
         if context.clock.now() >= end:
@@ -70,7 +72,7 @@ def _find_left(context: Context, node_id: str, drained: float, *, estimates: boo
                 raise
             return Running()
         if not down or not left.why or context.clock.now() >= end:
-            return Running() if down else left
+            return Running(is_down=True) if down else left
         context.clock.sleep(1)
 
 

@@ -35,6 +35,7 @@ class Running(NamedTuple):
 
     why: str = ""  # empty if nothing does
     is_unconfirmed: bool = False  # no report has shown that
+    is_down: bool = False  # swarm cannot stop its containers, so they are not awaited
 
 
 def read_received(_: Context, node_id: str) -> Containers:

@@ -59,6 +59,7 @@ class Emptied(TypedDict, total=False):
     interrupted: dict[str, str]  # by service: why its tasks could not be moved
     drained: bool
     unconfirmed: bool  # it sends no reports, so containers whose tasks swarm has forgotten may still run
+    down: bool  # swarm cannot reach it, so its containers may still run
     removed: bool  # false if it was gone already, or stays because it is `unconfirmed`
     emptied: bool  # it had no tasks left when it was removed, or was down
 

@@ -35,7 +35,7 @@ def command(run: Run, words: tuple[str, ...]) -> None:
         try:
             session.drain(node["id"], pool.timeouts.drain)
         except BootstrapError as error:
-            if error.code == "drain_timeout":
+            if error.code in {"drain_timeout", "unconfirmed", "unreached"}:
                 error.fix = f"{error.fix}; it stays drained until {undrain}"
             raise
     document = {"node": node["hostname"], "id": node["id"], "availability": "drain", "hold": True}

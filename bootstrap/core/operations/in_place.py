@@ -353,7 +353,9 @@ class EngineUpgrade(OnlyUpdated):
         )
         began = time.monotonic()
         if self._drain(timeout).get("unconfirmed"):
-            SilentNode(self.name, self.host.machine, self.session.provider).await_empty(began, timeout)
+            SilentNode(self.name, self.host.machine, self.session.provider).await_empty(
+                began, timeout, self.session.say
+            )
             self._drain(timeout)  # another manager may have failed meanwhile
 
     def _drain(self, timeout: float) -> Emptied:

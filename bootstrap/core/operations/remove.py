@@ -67,6 +67,10 @@ def describe_removal(session: Session, member: Member) -> list[str]:
     if member.node is None:
         return []
     lines = session.describe_volumes([member.node])
+    if member.node["state"] == "down" and member.instance is not None and member.instance.state == "running":
+        lines.append(
+            f"{member.name}: it is down, so swarm cannot stop its containers; any that still run end with the machine"
+        )
     if member.manager and member.instance is not None and not member.works:
         dead = read_timer(session.provider.control(), "dead")
         lines.append(

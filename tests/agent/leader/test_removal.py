@@ -257,7 +257,7 @@ def test_a_drain_does_not_wait_for_a_node_that_is_down(cluster: Cluster) -> None
     swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
     cluster.hosts["i-04"].engine.up = False
 
-    removal.drain(cluster.leader.context, target, 5)
+    assert removal.drain(cluster.leader.context, target, 5, if_silent="return") == {"down": True}
 
 
 def test_a_drain_continues_after_an_election(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

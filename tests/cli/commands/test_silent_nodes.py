@@ -62,6 +62,20 @@ def test_drain_fails_but_a_broken_machine_can_be_removed(cluster, fault, message
     assert (result.exit_code, message in result.stderr, NODE in world.machines) == (0, True, False), result.stderr
 
 
+@pytest.mark.parametrize(("output", "code", "message"), [
+    ("", 0, ""), (STOPPING, 1, "swarm cannot stop it"), (None, 1, "`docker ps` failed"), ("unreachable", 0, "cannot see whether"),
+])  # fmt: skip
+def test_a_node_that_is_down_counts_as_drained_only_if_it_is_empty_or_off(cluster, output, code, message):
+    session, world = cluster
+    world.silent[NODE], world.nodes[NODE]["state"] = [output], "down"
+    world.unreachable |= {NODE} if output == "unreachable" else set()
+
+    result = speaker(session)("drain", "prod.yml", NODE)
+
+    assert (result.exit_code, message in result.stderr) == (code, True), result.stderr
+    assert "any that still run end with the machine" in speaker(session)("remove", "prod.yml", NODE, "--yes").stderr
+
+
 @pytest.mark.parametrize("availability", ["active", "drain"])
 def test_a_node_returns_to_service_if_its_removal_is_refused_after_the_wait(cluster, monkeypatch, availability):
     session, world = cluster

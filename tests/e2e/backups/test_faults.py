@@ -356,6 +356,19 @@ def test_commands_ask_a_node_that_sends_no_reports(create):
     assert cluster.in_volume("notes_files", "ls").split() == ["late", "log"]
 
 
+def test_drain_asks_a_node_that_is_down(create):
+    cluster = create("bk-down", {"notes_files": {"every": "off"}})
+    face, node = cluster.face, cluster.node.hostname
+    output_of(cluster.node, "iptables -I OUTPUT -p tcp -m multiport --dports 2377,2378 -j DROP")
+    eventually("a node that is down", lambda: "down" in {one["state"] for one in face.status()["nodes"]}, 120)
+
+    assert "swarm cannot stop it" in face.json("drain", node, code=1)["error"]["what"]
+
+    output_of(cluster.node, "systemctl stop bootstrap-agent docker.service")
+    face.json("drain", node)
+    assert output_of(cluster.node, "systemctl is-active docker.service; true").strip() == "inactive"
+
+
 def test_no_service_runs_on_half_of_its_data(create):
     cluster = create("bk-half", {"notes_db": {**COMMANDS, "every": "off"}})
     face = cluster.face
