@@ -186,7 +186,7 @@ def test_faults_of_managers(tmp_path):
 @pytest.mark.slow
 def test_planned_work_sends_nothing(tmp_path):
     machines = "managers: {count: 3}\npools: {web: {min: 1, max: 3, autoscale: {tasks: true}}}\n"
-    with watched(tmp_path, "planned", machines, idle=service()) as (face, chat):
+    with watched(tmp_path, "unalarmed", machines, idle=service()) as (face, chat):
         spread = service("sleep 9998", replicas=2)
         spread["deploy"]["placement"] = {**spread["deploy"]["placement"], "max_replicas_per_node": 1}
         write(face, idle=spread)
