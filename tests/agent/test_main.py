@@ -117,7 +117,7 @@ def test_a_node_without_a_machine_is_refused(cluster: Cluster, capsys: pytest.Ca
 
 def test_drain_and_activate(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     node_id = cluster.hosts["i-04"].engine.node_id
-    assert run(capsys, "drain", node_id, "--hold") == (0, {"drained": True})
+    assert run(capsys, "drain", node_id, "--hold") == (0, {"drained": True, "unconfirmed": True})
     cluster.run(30)
     assert cluster.nodes()["i-04"]["Spec"]["Availability"] == "drain"
     capsys.readouterr()
@@ -147,7 +147,7 @@ def test_a_failed_rotation_does_not_prevent_the_scheduled_backup(
 
 def test_a_node_is_drained_for_an_upgrade(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
     node_id = cluster.hosts["i-04"].engine.node_id
-    assert run(capsys, "drain", node_id, "--upgrade") == (0, {"drained": True})
+    assert run(capsys, "drain", node_id, "--upgrade") == (0, {"drained": True, "unconfirmed": True})
     assert cluster.nodes()["i-04"]["Spec"]["Labels"]["bootstrap.hold"] == "upgrade"
     assert run(capsys, "activate", node_id, "--upgrade") == (0, {"activated": True})
     assert cluster.nodes()["i-04"]["Spec"]["Availability"] == "active"

@@ -89,7 +89,7 @@ def test_removing_an_orphaned_node_deletes_no_machine() -> None:
     remove_node(one, "ghost1")
 
     assert "ghost" not in world.nodes
-    assert ("remove", "ghost1", "--timeout", "900") in world.calls
+    assert ("remove", "ghost1", "--timeout", "900", "--if-silent", "estimate") in world.calls
     assert "prod-web-1" in world.machines
 
 

@@ -46,7 +46,7 @@ def test_each_verb_reaches_a_function_that_takes_its_arguments(verb, monkeypatch
 @pytest.mark.parametrize(
     ("command", "function", "values"),
     [
-        ("drain n1 --hold --timeout 5", "drain", ["n1", True, False, 5.0]),
+        ("drain n1 --hold --timeout 5", "drain", ["n1", True, False, 5.0, "estimate"]),
         ("record-agent 1-a n1", "record_agent", ["1-a", "n1"]),
         ("configure", "configure", [DOCUMENT, 900.0]),
         ("job read shop", "watch_job", ["shop", DOCUMENT]),

@@ -231,12 +231,15 @@ def test_a_drain_works_if_the_volumes_cannot_be_read(cluster):
     assert "it is unknown whether services have data" in cluster.run("drain", "prod-web-1").stderr
 
 
-@pytest.mark.parametrize("is_reported", [True, False])
-def test_a_drain_warns_if_it_cannot_see_the_containers(cluster, is_reported):
+@pytest.mark.parametrize(
+    ("is_reported", "is_older", "warns"), [(True, True, False), (False, False, False), (False, True, True)]
+)
+def test_a_drain_warns_if_it_may_not_see_the_containers(cluster, is_reported, is_older, warns):
+    cluster.world.agents = {name: ["older"] for name in cluster.world.machines if is_older}
     cluster.world.tasks = {"prod-web-1": 1}
     cluster.world.reports = {"prod-web-1": machine_state()} if is_reported else {}
 
-    assert ("prod-web-1 sends no reports" in cluster.run("drain", "prod-web-1").stderr) is not is_reported
+    assert ("prod-web-1 sends no reports" in cluster.run("drain", "prod-web-1").stderr) is warns
 
 
 def test_an_up_without_changes_leaves_no_event(cluster):
