@@ -75,7 +75,7 @@ class Node(OnlyDeleted):
         return answer
 
     def _await_empty(self, direct: SilentNode, began: float) -> str:
-        """Returns how the agent goes on. A broken machine must remain replaceable, so it is removed in any case."""
+        """Returns the value of `--if-silent` for the removal. A broken machine must remain replaceable, so it is removed in any case."""
         try:
             direct.await_empty(began, self.drain, self.say)
         except LockedError:
