@@ -51,7 +51,7 @@ from bootstrap.providers.base import (
 )
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
-from bootstrap.swarm.containers import call_drain, find_silent
+from bootstrap.swarm.containers import call_drain, choose_agent, find_silent, is_incomplete
 from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
@@ -296,14 +296,11 @@ class Session:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
         arguments, began = (node_id, "--hold", "--timeout", f"{timeout:g}"), time.monotonic()
         view = self.ask()
-        answer = call_drain(
-            view.agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + ANSWER_MARGIN
-        )
+        agent = choose_agent(view, node_id)
+        answer = call_drain(agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + ANSWER_MARGIN)
         report_interrupted(answer, node_id, self.say)
-        if answer.get("unconfirmed"):
-            find_silent(self.provider, view.nodes)[node_id].await_empty(began, timeout, self.say)
-        elif answer.get("down"):
-            find_silent(self.provider, view.nodes)[node_id].check_down(self.say)
+        if is_incomplete(answer):
+            find_silent(self.provider, view.nodes)[node_id].complete_drain(answer, began, timeout, self.say)
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""

@@ -1,24 +1,29 @@
 """Ask a node itself for the containers of its tasks. The managers cannot see them end if it sends no reports.
 
-This needs neither its agent nor the port of the reports.
+This needs neither its resident agent nor the port of the reports. On a node that is down, the tasks are also stopped.
 """
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.names import SERVICE_LABEL
 from bootstrap.agent.protocol.report import NodeReport
-from bootstrap.agent.protocol.verbs import Verb
+from bootstrap.agent.protocol.verbs import STOP_TASKS, Verb
 from bootstrap.errors import EXIT_USAGE, BootstrapError, LockedError
 from bootstrap.providers.base import Instance, Provider
-from bootstrap.remote.agent import Agent
-from bootstrap.remote.runner import CommandFailed
+from bootstrap.remote.agent import ANSWER_MARGIN, Agent
+from bootstrap.remote.runner import CommandFailed, Runner
+from bootstrap.swarm.view import View
 
+_Result = TypeVar("_Result")
 _POLL_INTERVAL = 1.0  # seconds
+_RETRY_TIMEOUT = 60.0  # seconds for which a node may fail to answer, once it has shown a container
+_MIN_STOP_TIME = 15.0  # seconds for Docker's default grace period, even if the drain has used up its time
+_NO_RESPONSE = frozenset({"unreachable", "timeout", "host_off"})  # codes of errors; a refused login is a response
 _FORMAT = f'{{{{.Label "{SERVICE_LABEL}"}}}} {{{{.Mounts}}}}'
 _LIST = f"timeout 20 docker ps --no-trunc --filter label={SERVICE_LABEL} --format '{_FORMAT}'"
 # An engine that was stopped has stopped its containers, and a request to its socket would start it.
@@ -40,57 +45,106 @@ class SilentNode(NamedTuple):
     machine: Instance | None
     provider: Provider
 
+    @property
+    def is_off(self) -> bool:
+        return self.machine is None or self.machine.state == "stopped"
+
     def list_containers(self) -> list[Container]:
-        """Raises BootstrapError with the code `unconfirmed` if its engine does not answer, or `unreached` if its machine does not."""
-        try:
-            lines = self._run_list().splitlines()
-        except LockedError:
-            raise
-        except BootstrapError as error:
-            what = f"cannot see whether its containers have ended: the managers do not hear from it, and {error.what}"
-            code = "unconfirmed" if isinstance(error, CommandFailed) else "unreached"
-            raise BootstrapError(
-                what, where=self.hostname, fix="`bootstrap doctor FILE` shows the cause", code=code
-            ) from None
+        """Raises BootstrapError with the code `unreached` if its machine does not respond, else `unconfirmed`."""
+        lines = self._ask(self._run_list, "cannot see whether its containers have ended").splitlines()
         parts = (line.partition(" ") for line in lines)
         return [Container(service, [*filter(None, mounts.split(","))]) for service, _, mounts in parts]
 
-    def _run_list(self) -> str:
+    def _ask(self, run: Callable[[Runner], _Result], failure: str) -> _Result:
+        fix = "`bootstrap doctor FILE` shows the cause"
         if self.machine is None:
-            raise BootstrapError("its machine is unknown")
-        result = self.provider.runner(self.machine).run(LIST_COMMAND)
+            raise BootstrapError(f"{failure}: its machine is unknown", where=self.hostname, fix=fix, code="unreached")
+        try:
+            return run(self.provider.runner(self.machine))
+        except LockedError:
+            raise
+        except BootstrapError as error:
+            what = f"{failure}: the managers do not hear from it, and {error.what}"
+            code = "unreached" if error.code in _NO_RESPONSE else "unconfirmed"
+            raise BootstrapError(what, where=self.hostname, fix=fix, code=code) from None
+
+    def _run_list(self, runner: Runner) -> str:
+        result = runner.run(LIST_COMMAND)
         if result.code != 0:
             raise CommandFailed(self.hostname, "docker ps", result)
         return result.stdout
 
-    def await_empty(self, began: float, timeout: float, say: Callable[[str], None]) -> None:
-        """Raises BootstrapError if a container is left `timeout` seconds after the monotonic time `began`."""
-        said = ""
-        while left := sorted(container.service for container in self.list_containers()):
-            if time.monotonic() >= began + timeout:
-                what = f"after {timeout:g} s, a container of {left[0]} still runs"
-                fix = f"run `bootstrap ssh FILE {self.hostname} -- docker ps` to see it, or allow more time with `timeouts.drain`"
-                raise BootstrapError(what, where=self.hostname, fix=fix, code="drain_timeout")
-            if said not in left:
-                said = left[0]
-                say(f"{self.hostname}: waiting for a container of {said}")
-            time.sleep(_POLL_INTERVAL)
+    def complete_drain(
+        self, answer: Emptied, began: float, timeout: float, say: Callable[[str], None], *, repairs: bool = False
+    ) -> None:
+        """Return when the node has no container of a task. One that is down and does not respond counts as off.
 
-    def check_down(self, say: Callable[[str], None]) -> None:
-        """Raise BootstrapError if a node that is down may have containers. One that nothing reaches counts as off."""
-        if self.machine is None or self.machine.state == "stopped":
-            return
+        Raises BootstrapError if one may be left `timeout` seconds after the monotonic time `began`. If the caller
+        `repairs` the engine, that of a node that is down need not answer.
+        """
+        if not answer.get("down"):
+            self._await_empty(self.list_containers(), began, timeout, say)
+        elif left := self._list_while_down(say, repairs):
+            names = ", ".join(sorted({container.service for container in left}))
+            say(f"{self.hostname}: it is down, so its tasks are stopped on the machine: {names}")
+            _retry(lambda: self._stop_tasks(answer.get("grace", {}), began + timeout))
+            self._await_empty(_retry(self.list_containers), began, timeout, say)
+
+    def _list_while_down(self, say: Callable[[str], None], repairs: bool) -> list[Container]:
         try:
-            left = self.list_containers()
+            return [] if self.is_off else self.list_containers()
         except BootstrapError as error:
-            if error.code != "unreached":
+            if error.code != "unreached" and not (repairs and error.code == "unconfirmed"):
                 raise
             say(f"warning: {self.hostname}: {error.what}")
-            return
-        if left:
-            what = f"a container of {left[0].service} still runs, and swarm cannot stop it while the node is down"
-            fix = "`bootstrap doctor FILE` shows why it is down; repair it, or turn its machine off"
-            raise BootstrapError(what, where=self.hostname, fix=fix, code="unconfirmed")
+            return []
+
+    def _stop_tasks(self, periods: dict[str, int], end: float) -> None:
+        """The agent is sent, because `up` may not have updated that of a node that is down."""
+        seconds = max(end - time.monotonic(), _MIN_STOP_TIME)
+
+        def stop(runner: Runner) -> None:
+            agent = Agent(runner, self.hostname, sends=True)
+            agent.call(STOP_TASKS, "--timeout", f"{seconds:.0f}", document=periods, timeout=seconds + ANSWER_MARGIN)
+
+        self._ask(stop, "cannot stop its tasks")
+
+    def _await_empty(self, left: list[Container], began: float, timeout: float, say: Callable[[str], None]) -> None:
+        said = ""
+        while names := sorted(container.service for container in left):
+            if time.monotonic() >= began + timeout:
+                what = f"after {timeout:g} s, a container of {names[0]} still runs"
+                fix = f"run `bootstrap ssh FILE {self.hostname} -- docker ps` to see it, or allow more time with `timeouts.drain`"
+                raise BootstrapError(what, where=self.hostname, fix=fix, code="drain_timeout")
+            if said not in names:
+                said = names[0]
+                say(f"{self.hostname}: waiting for a container of {said}")
+            time.sleep(_POLL_INTERVAL)
+            left = _retry(self.list_containers)
+
+
+def _retry(ask: Callable[[], _Result]) -> _Result:
+    """Repeat a call to a node that has containers, so that one lost connection does not end the wait for them."""
+    end = None
+    while True:
+        try:
+            return ask()
+        except BootstrapError as error:
+            end = end or time.monotonic() + _RETRY_TIMEOUT
+            if isinstance(error, LockedError) or time.monotonic() >= end:
+                raise
+        time.sleep(_POLL_INTERVAL)
+
+
+def is_incomplete(answer: Emptied) -> bool:
+    """Whether a drain needs `complete_drain`. An older agent says only `down` of a node that is down."""
+    return answer.get("unconfirmed", False) or answer.get("down", False)
+
+
+def choose_agent(view: View, node_id: str) -> Agent:
+    """The manager's agent that drains this node. An older one would ignore the tasks of a node that is down."""
+    is_down = any(node["id"] == node_id and node["state"] == "down" for node in view.nodes)
+    return view.current_agent if is_down else view.agent
 
 
 def call_drain(agent: Agent, verb: Verb[None, Emptied], *arguments: str, if_silent: str, timeout: float) -> Emptied:

@@ -20,7 +20,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import OnlyDeleted, Resource
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent
-from bootstrap.swarm.containers import SilentNode, call_drain
+from bootstrap.swarm.containers import SilentNode, call_drain, choose_agent, is_incomplete
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
@@ -61,10 +61,10 @@ class Node(OnlyDeleted):
                 fix="repair the other managers, see `bootstrap status`; then run the same command again",
                 code="guard",
             )
-        began = time.monotonic()
-        answer = self._remove(verbs.RETURN if self.direct else verbs.ESTIMATE)
-        if self.direct and answer.get("unconfirmed"):
-            answer = self._remove_drained(self._await_empty(self.direct, began))
+        began, direct = time.monotonic(), self.direct if self.direct and not self.direct.is_off else None
+        answer = self._remove(verbs.RETURN if direct else verbs.ESTIMATE)
+        if direct and is_incomplete(answer):
+            answer = self._remove_drained(self._await_empty(direct, answer, began))
         if answer.get("emptied") is False:
             self.say(f"{self.name}: removed with running tasks, because they did not end within {self.drain} s")
 
@@ -74,10 +74,10 @@ class Node(OnlyDeleted):
         report_interrupted(answer, self.name, self.say)
         return answer
 
-    def _await_empty(self, direct: SilentNode, began: float) -> str:
+    def _await_empty(self, direct: SilentNode, answer: Emptied, began: float) -> str:
         """Returns the value of `--if-silent` for the removal. A broken machine must remain replaceable, so it is removed in any case."""
         try:
-            direct.await_empty(began, self.drain, self.say)
+            direct.complete_drain(answer, began, self.drain, self.say)
         except LockedError:
             raise
         except BootstrapError as error:
@@ -170,7 +170,7 @@ def leaving_nodes(
             host=machine.host.name,
             drain=(cluster.pool(pool) or cluster.managers).timeouts.drain,
             margin=_margin(view),
-            agent=view.agent,
+            agent=choose_agent(view, node["id"]),
             say=say,
             direct=SilentNode(machine.host.name, machine.instance, provider),
             is_active=node["availability"] == "active",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import Any
 
@@ -141,6 +141,25 @@ def test_no_engine_is_upgraded_while_a_node_without_reports_has_a_container(monk
     found.world.silent["prod-web-1"] = [""]
     done(one)
     assert found.versions() == {"26.1.5"}
+
+
+@pytest.mark.parametrize(
+    ("output", "grace", "is_installed"), [("db \n", 60, True), ("db \n", 9999, False), (None, 60, True)]
+)
+def test_a_node_that_is_down_is_upgraded_unless_a_container_is_left(monkeypatch, output, grace, is_installed):
+    one, found = racks(3, web=Size.of(1))
+    monkeypatch.setattr(containers, "time", FakeTime())
+    found.world.silent["prod-web-1"], found.world.grace = [output], grace
+
+    def fail_and_return(step):
+        if state := {"upgrade.fetched": "down", "upgrade.suspended": "ready"}.get(step):
+            found.world.nodes["prod-web-1"]["state"] = state
+
+    with watched(fail_and_return), nullcontext() if is_installed else pytest.raises(BootstrapError, match="still runs"):
+        done(one, pool="web")
+
+    assert ("install" in found.hosts["prod-web-1"].steps) == is_installed
+    assert any(found.world.silent["prod-web-1"]) != is_installed
 
 
 def test_a_machine_that_is_added_meanwhile_is_upgraded_too() -> None:

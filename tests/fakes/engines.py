@@ -119,7 +119,7 @@ class HostRunner(FakeRunner):
         if verb == "drain":
             marked = held if held.startswith("upgrade") else f"upgrade:{node['availability']}" if held else "upgrade"
             self.world.mark(node_id, "drain", {HOLD: marked})
-            return {"unconfirmed": True} if node["hostname"] in self.world.silent else {}
+            return self._describe_drained(node_id)
         by_hand = held.partition(":")[2]
         return self.world.mark(node_id, by_hand or "active", {HOLD: "by-hand"} if by_hand else {})
 

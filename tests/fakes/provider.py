@@ -56,6 +56,7 @@ class World:
     emptied: bool = True  # whether drained tasks end in time
     # By the hostname of a node without reports: what each `docker ps` prints there, or None if it hangs. The last stays.
     silent: dict[str, list[str | None]] = field(default_factory=dict)
+    grace: int = 60  # seconds in which the tasks of a node that is down stop
     trail: list[dict[str, Any]] = field(default_factory=list)
     store: bool = True  # whether the audit trail can be stored
     lock: LockInfo | None = None  # the lock of another run
@@ -207,14 +208,23 @@ class FakeRunner:
             return Result(1, json.dumps({"error": refusal}))
         if verb == "remove" and (why := self.world.guarded(rest[0])) is not None:
             return Result(1, json.dumps({"error": {"code": "guard", "what": why, "where": rest[0], "fix": ""}}))
+        if verb == "stop-tasks":
+            return self._stop_tasks(json.loads(given["stdin"]), float(rest[1]))
         with ONE_AT_A_TIME:
             return Result(0, json.dumps(self._do(verb, rest, json.loads(given["stdin"] or "{}") if sent else given)))
 
+    def _stop_tasks(self, periods, timeout):
+        if is_stopped := periods["t1"] <= timeout:
+            self.world.silent[self.hostname] = [""]
+        return Result(0, json.dumps({"stopped": is_stopped}))
+
     def _list_containers(self) -> Result:
         if self.hostname in self.world.unreachable:
-            raise BootstrapError("no answer", where=self.hostname)
-        outputs = self.world.silent[self.hostname]
+            raise BootstrapError("no answer", where=self.hostname, code="unreachable")
+        outputs = self.world.silent.get(self.hostname, [""])
         output = outputs.pop(0) if len(outputs) > 1 else outputs[0]
+        if isinstance(output, BootstrapError):
+            raise output
         return Result(1) if output is None else Result(0, output)
 
     def _do(self, verb: str, rest: list[str], document: dict[str, Any]) -> dict[str, Any]:
@@ -236,13 +246,13 @@ class FakeRunner:
         if verb in {"drain", "activate"} or is_kept:
             held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
             world.mark(rest[0], "active" if verb == "activate" else "drain", held)
-            is_down = any(one["id"] == rest[0] and one["state"] == "down" for one in world.nodes.values())
-            return (
-                {"down" if is_down else "unconfirmed": True}
-                if verb != "activate" and rest[0][2:] in world.silent
-                else {}
-            )
+            return {} if verb == "activate" else self._describe_drained(rest[0])
         return self._change(verb, rest, document)
+
+    def _describe_drained(self, node_id):
+        if any(one["id"] == node_id and one["state"] == "down" for one in self.world.nodes.values()):
+            return {"unconfirmed": True, "down": True, "grace": {"t1": self.world.grace}}
+        return {"unconfirmed": True} if node_id[2:] in self.world.silent else {}
 
     def _describe_tasks(self, verb: str, document: dict[str, Any]) -> dict[str, Any]:
         if verb == "failed-tasks":

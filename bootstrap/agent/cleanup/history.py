@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
-from bootstrap.agent.protocol.names import SERVICE_LABEL
+from bootstrap.agent.protocol.names import SERVICE_LABEL, TASK_LABEL
 
 ENDED = ("exited", "dead")  # a container that is only `created` may belong to a task that waits for its turn
-_TASK_LABEL = "com.docker.swarm.task.id"
 _MAX_SERVICES = 50  # of one image: jobs can have a new name for each run
 
 
@@ -50,7 +49,7 @@ def parse_container(listed: Mapping[str, Any]) -> Container:
     volumes = (mount.get("Name") or "" for mount in listed.get("Mounts") or () if mount.get("Type") == "volume")
     labels, names = listed.get("Labels") or {}, listed.get("Names") or ()
     # A container from a committed task inherits its labels, but not its name.
-    is_task = any(name.endswith(f".{labels.get(_TASK_LABEL)}") for name in names)
+    is_task = any(name.endswith(f".{labels.get(TASK_LABEL)}") for name in names)
     return Container(
         listed["Id"], listed["ImageID"], listed["Image"], labels.get(SERVICE_LABEL, "") if is_task else "",
         listed["Created"], listed["State"] in ENDED, any(_is_random(name) for name in volumes),

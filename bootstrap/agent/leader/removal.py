@@ -23,7 +23,7 @@ from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
 from . import emptying, workload
-from .running import Running, find_running
+from .running import Running, describe_down, find_running
 
 _MAX_TRIES = 5
 _RECONNECT_TIMEOUT = 30.0  # seconds in which a node that lost its connection returns
@@ -43,7 +43,7 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if
     while True:
         left = _find_left(context, node_id, drained, estimates=if_silent == ESTIMATE)
         if left.is_down and if_silent == RETURN:
-            return {**answer, "down": True}
+            return {**answer, **describe_down(context, node_id)}
         if not left.why:
             return {**answer, "unconfirmed": True} if left.is_unconfirmed else answer
         if context.clock.now() >= end:
@@ -107,6 +107,9 @@ def remove(context: Context, node_id: str, timeout: float, if_silent: str = ESTI
 def _remove_guarded(
     context: Context, watch: Watch, node: Node, proven: Set[str], timeout: float, *, if_silent: str
 ) -> Emptied:
+    # Swarm has given up its tasks, so they may stop before the guard's wait, in which the leader can remove the node.
+    if node.state not in workload.PRESENT and if_silent == RETURN:
+        return _drain_down(context, node.id)
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
     answer = _empty(context, node.id, timeout, if_silent) if node.state in workload.PRESENT else {"emptied": True}
@@ -119,6 +122,18 @@ def _remove_guarded(
         context, node, own_id, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True
     )
     return answer
+
+
+def _drain_down(context: Context, node_id: str) -> Emptied:
+    """Drain a node that is down, so that it gets no tasks if it returns before its removal."""
+    answer: Emptied = {"unconfirmed": True, "down": True}
+    try:
+        answer = describe_down(context, node_id)
+        nodes.set_availability(context.engine, node_id, "drain", None)
+    except EngineError as error:
+        if error.kind != "not_found":  # else the leader has removed the node meanwhile
+            raise
+    return {**answer, "removed": False}
 
 
 def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:

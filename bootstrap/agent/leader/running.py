@@ -13,11 +13,13 @@ from collections.abc import Iterable, Iterator
 from typing import Callable, NamedTuple
 
 from bootstrap.agent.context import Context
+from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.machine import REPORT_INTERVAL, REPORT_PORT, UNLISTED, Containers
 from bootstrap.agent.reports.inbox import INBOX, read_from_resident
 from bootstrap.agent.stacks.moved import without_move
 from bootstrap.agent.stacks.stopped import without_stop
+from bootstrap.agent.swarm.nodes import ask_leader
 from bootstrap.agent.swarm.services import Service, list_services
 from bootstrap.agent.swarm.specs import Spec, Template, template_of
 from bootstrap.agent.swarm.tasks import count_running, read_node_tasks
@@ -35,7 +37,7 @@ class Running(NamedTuple):
 
     why: str = ""  # empty if nothing does
     is_unconfirmed: bool = False  # no report has shown that
-    is_down: bool = False  # swarm cannot stop its containers, so they are not awaited
+    is_down: bool = False  # swarm cannot stop its containers, so only the command line can
 
 
 def read_received(_: Context, node_id: str) -> Containers:
@@ -86,6 +88,17 @@ def find_running(
     name, left = _find_last_stop(context, engine.request("GET", f"/nodes/{node_id}"), waited)
     why = f"the node has not reported its containers ({UNREPORTED}), so for {left:.0f} s more, one of {name} may still run"
     return Running(why * (left > 0), is_unconfirmed=reported["age_s"] is None)
+
+
+def describe_down(context: Context, node_id: str) -> Emptied:
+    """The answer with which the command line can stop the tasks of a node that is down. Raises EngineError."""
+    engine = context.engine
+    services, tasks = ask_leader(context.clock, lambda: (list_services(engine), read_node_tasks(engine, node_id)))
+    periods = {task.id: task.template.grace_period for task in tasks}
+    for service in services:
+        specs = filter(None, (service.spec, service.previous_spec))
+        periods[service.id] = max(template_of(spec).grace_period for spec in specs)
+    return {"unconfirmed": True, "down": True, "grace": {key: period // 10**9 for key, period in periods.items()}}
 
 
 def _find_last_stop(context: Context, node: Spec, waited: float) -> tuple[str, float]:

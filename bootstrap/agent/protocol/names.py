@@ -76,3 +76,4 @@ GATEWAY_BRIDGE = "docker_gwbridge"  # connects the containers of overlay network
 SHARED_VOLUMES = ("nfs", "nfs4", "cifs")  # types of volumes that are on another machine
 TEMPORARY_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # of a node: without data, but with sockets
 SERVICE_LABEL = "com.docker.swarm.service.name"  # of a task's container
+TASK_LABEL = "com.docker.swarm.task.id"

@@ -16,13 +16,12 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import redact_line
 from bootstrap.agent.files import read_file
 from bootstrap.agent.protocol.machine import Ending, TaskUsage
-from bootstrap.agent.protocol.names import JOB_PREFIXES, SERVICE_LABEL
+from bootstrap.agent.protocol.names import JOB_PREFIXES, SERVICE_LABEL, TASK_LABEL
 from bootstrap.agent.this_node import read_task_stamp
 
 from .usage import GROUPS, read_group_bytes, read_group_seconds, read_numbers
 from .volumes import is_temporary
 
-_TASK_LABEL = "com.docker.swarm.task.id"
 _MAX_TASKS = 500  # this and the next two limits keep a report below its largest size
 _MAX_ENDINGS = 40
 _MAX_DETAIL = 160  # characters
@@ -151,8 +150,8 @@ class TaskWatch:
 
     def _list_containers(self) -> None:
         running, ended, created = {}, {}, {}
-        for listed in self._context.engine.labelled("containers/json", _TASK_LABEL, all="1"):  # the newest come first
-            task = listed["Labels"][_TASK_LABEL]
+        for listed in self._context.engine.labelled("containers/json", TASK_LABEL, all="1"):  # the newest come first
+            task = listed["Labels"][TASK_LABEL]
             try:
                 if listed["State"] in ("running", "paused"):
                     running[task] = self._running.get(task) or _Container(self._context, self._inspect(listed))

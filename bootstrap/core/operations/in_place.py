@@ -36,7 +36,7 @@ from bootstrap.model.resource import Action, Change, Disruption, FieldChange, On
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
-from bootstrap.swarm.containers import SilentNode, call_drain
+from bootstrap.swarm.containers import SilentNode, call_drain, choose_agent, is_incomplete
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
@@ -352,14 +352,16 @@ class EngineUpgrade(OnlyUpdated):
             + 4 * timer(self.session.provider.control() or NO_CONTROL, "stable")
         )
         began = time.monotonic()
-        if self._drain(timeout).get("unconfirmed"):
-            SilentNode(self.name, self.host.machine, self.session.provider).await_empty(
-                began, timeout, self.session.say
-            )
+        if is_incomplete(answer := self._drain(timeout)):
+            node = SilentNode(self.name, self.host.machine, self.session.provider)
+            node.complete_drain(answer, began, timeout, self.session.say, repairs=True)
             self._drain(timeout)  # another manager may have failed meanwhile
 
     def _drain(self, timeout: float) -> Emptied:
-        agent, arguments = self.session.ask().agent, (self.id, "--upgrade", "--timeout", f"{timeout:g}")
+        agent, arguments = (
+            choose_agent(self.session.ask(), self.id),
+            (self.id, "--upgrade", "--timeout", f"{timeout:g}"),
+        )
         with self._advising_up():
             answer = call_drain(agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + AGENT_TIMEOUT)
         report_interrupted(answer, self.name, self.session.say)

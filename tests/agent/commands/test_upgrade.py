@@ -171,6 +171,6 @@ def test_the_last_tasks_of_a_node_that_is_down_do_not_count(cluster: Cluster) ->
     swarm(cluster).tasks.append({"NodeID": target, "Status": {"State": "running"}})
     cluster.hosts["i-04"].engine.up = False
 
-    upgrade.suspend(cluster.leader.context, target, 60)
+    assert upgrade.suspend(cluster.leader.context, target, 60, "return")["down"]
 
     assert spec(cluster, "i-04") == ("drain", "upgrade")

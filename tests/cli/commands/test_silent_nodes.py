@@ -14,6 +14,7 @@ from tests.core.formed import formed
 from tests.fakes.provider import FakeRunner
 
 NODE, STOPPING = "prod-web-1", "shop_queue \n"
+LOST = BootstrapError("the connection was lost", code="unreachable")
 
 
 class FakeTime:
@@ -33,12 +34,14 @@ def cluster(monkeypatch):
 
 
 @pytest.mark.parametrize("words", [["drain"], ["remove", "--yes"], ["replace", "--yes"]])
-def test_a_command_waits_until_the_node_has_no_container(cluster, monkeypatch, words):
+@pytest.mark.parametrize(("state", "outputs"), [("ready", [STOPPING, LOST, None, STOPPING, ""]), ("down", [STOPPING])])
+def test_a_command_waits_until_the_node_has_no_container(cluster, monkeypatch, words, state, outputs):
     session, world = cluster
-    world.silent[NODE], usual, left_at_removal = [STOPPING, STOPPING, ""], FakeRunner._change, []
+    world.silent[NODE], usual, left_at_removal = [*outputs], FakeRunner._change, []
+    world.nodes[NODE]["state"] = state
 
     def change(runner, verb, *rest):
-        left_at_removal.extend(world.silent[NODE][:-1] * (verb == "remove"))
+        left_at_removal.extend(filter(None, world.silent[NODE] * (verb == "remove")))
         return usual(runner, verb, *rest)
 
     monkeypatch.setattr(FakeRunner, "_change", change)
@@ -63,7 +66,8 @@ def test_drain_fails_but_a_broken_machine_can_be_removed(cluster, fault, message
 
 
 @pytest.mark.parametrize(("output", "code", "message"), [
-    ("", 0, ""), (STOPPING, 1, "swarm cannot stop it"), (None, 1, "`docker ps` failed"), ("unreachable", 0, "cannot see whether"),
+    ("", 0, ""), (None, 1, "`docker ps` failed"), ("unreachable", 0, "cannot see whether"),
+    (BootstrapError("the login was refused", code="ssh_refused"), 1, "the login was refused"),
 ])  # fmt: skip
 def test_a_node_that_is_down_counts_as_drained_only_if_it_is_empty_or_off(cluster, output, code, message):
     session, world = cluster
@@ -73,7 +77,26 @@ def test_a_node_that_is_down_counts_as_drained_only_if_it_is_empty_or_off(cluste
     result = speaker(session)("drain", "prod.yml", NODE)
 
     assert (result.exit_code, message in result.stderr) == (code, True), result.stderr
-    assert "any that still run end with the machine" in speaker(session)("remove", "prod.yml", NODE, "--yes").stderr
+    assert "lose what they have not saved" in speaker(session)("remove", "prod.yml", NODE, "--yes").stderr
+    assert NODE not in world.machines
+
+
+def test_drain_fails_if_a_task_of_a_node_that_is_down_needs_more_than_its_timeout(cluster):
+    session, world = cluster
+    world.silent[NODE], world.nodes[NODE]["state"], world.grace = [STOPPING], "down", 3600
+
+    result = speaker(session)("drain", "prod.yml", NODE)
+
+    assert (result.exit_code, "a container of shop_queue still runs" in result.stderr) == (1, True), result.stderr
+
+
+def test_drain_fails_if_a_node_that_has_shown_a_container_stays_unreachable(cluster):
+    session, world = cluster
+    world.silent[NODE], world.nodes[NODE]["state"], world.grace = [STOPPING, LOST], "down", 3600
+
+    result = speaker(session)("drain", "prod.yml", NODE)
+
+    assert (result.exit_code, LOST.what in result.stderr) == (1, True), result.stderr
 
 
 @pytest.mark.parametrize("availability", ["active", "drain"])

@@ -356,13 +356,34 @@ def test_commands_ask_a_node_that_sends_no_reports(create):
     assert cluster.in_volume("notes_files", "ls").split() == ["late", "log"]
 
 
-def test_drain_asks_a_node_that_is_down(create):
+def test_commands_stop_the_tasks_of_a_node_that_is_down(create):
     cluster = create("bk-down", {"notes_files": {"every": "off"}})
     face, node = cluster.face, cluster.node.hostname
-    output_of(cluster.node, "iptables -I OUTPUT -p tcp -m multiport --dports 2377,2378 -j DROP")
-    eventually("a node that is down", lambda: "down" in {one["state"] for one in face.status()["nodes"]}, 120)
 
-    assert "swarm cannot stop it" in face.json("drain", node, code=1)["error"]["what"]
+    def cut_off():
+        eventually("the slow container", cluster.has_late)
+        output_of(cluster.node, "iptables -I OUTPUT -p tcp -m multiport --dports 2377,2378 -j DROP")
+        eventually("a node that is down", lambda: "down" in {one["state"] for one in face.status()["nodes"]}, 120)
+
+    cluster.create_late(seconds=45)
+    cut_off()
+    face.json("replace", node, "--yes")
+    eventually("started services", lambda: cluster.running() == ALL)
+    assert cluster.in_volume("notes_files", "ls; rm -f late") == "late"
+
+    face.ssh(face.leader(), "docker", "service", "rm", "late")
+    eventually("no slow container", lambda: not cluster.has_late(), 120)
+    cluster.in_volume("notes_files", "rm -f late")
+    cluster.create_late(seconds=80)
+    cut_off()
+    node, late = (
+        cluster.node.hostname,
+        output_of(cluster.node, "docker kill -s TERM $(docker ps -qf name=late)").strip(),
+    )
+    face.json("drain", node)
+    assert (cluster.running(), cluster.in_volume("notes_files", "ls")) == ([], "late")
+    signals = output_of(cluster.node, f"docker events --since 1 --until 0s -f event=kill -f container={late}")
+    assert len(signals.splitlines()) == 1
 
     output_of(cluster.node, "systemctl stop bootstrap-agent docker.service")
     face.json("drain", node)

@@ -1,0 +1,87 @@
+"""A node that is down stops its own tasks."""
+
+import json
+import threading
+from types import SimpleNamespace
+
+import pytest
+
+from bootstrap.agent.commands.stop_tasks import UNKNOWN_GRACE, stop_tasks
+from bootstrap.agent.engine.api import Engine, EngineError
+
+START = 10_000
+
+
+class Node(Engine):
+    """An engine with its clock. Each container `needs` some seconds after its first signal."""
+
+    def __init__(self, **needs):
+        super().__init__("/nowhere")
+        self.needs, self.time, self.threads = needs, [START], set(threading.enumerate())
+        self.signals, self.ends, self.errors = [], {}, {}
+
+    def now(self):
+        return self.time[0]
+
+    wall = now
+
+    def sleep(self, seconds):
+        for thread in set(threading.enumerate()) - self.threads:
+            thread.join(5)
+        self.time[0] += seconds
+
+    def labelled(self, *_):
+        names = (name for name in self.needs if self.now() < self.ends.get(name, float("inf")))
+        kinds = ("task", "service")
+        return [
+            {"Id": name, "Labels": {f"com.docker.swarm.{kind}.id": f"{kind}-{name}" for kind in kinds}}
+            for name in names
+        ]
+
+    def read(self, *_, **__):
+        return "\n".join(json.dumps({"Actor": {"ID": name}, "time": START + at}) for name, at in self.signals).encode()
+
+    def request(self, _, path, t):
+        name = path.split("/")[2]
+        self.signals.append((name, self.now() - START))
+        self.ends.setdefault(name, self.now() + min(t, self.needs[name]))
+        if name in self.errors:
+            raise self.errors[name]
+
+    def stop(self, periods, timeout=900):
+        return stop_tasks(SimpleNamespace(engine=self, clock=self), periods, timeout)["stopped"]
+
+
+def test_all_tasks_stop_at_once_with_their_own_grace_periods():
+    node = Node(known=999, forgotten=999, removed=999, quick=3)
+
+    assert node.stop({"task-known": 40, "service-known": 1, "service-forgotten": 90})
+
+    ends = {name: end - START for name, end in node.ends.items()}
+    assert ends == {"known": 40, "forgotten": 90, "removed": UNKNOWN_GRACE, "quick": 3}
+
+
+def test_a_second_call_after_a_timeout_sends_no_second_signal():
+    node = Node(db=50)
+
+    assert [node.stop({"task-db": 60}, timeout=30) for _ in range(2)] == [False, True]
+    assert node.signals == [("db", 0)]
+
+
+@pytest.mark.parametrize(("earlier", "expected"), [(-20, 40), (-3600, 0)])
+def test_a_container_that_survives_an_earlier_signal_is_stopped(earlier, expected):
+    node = Node(db=5)
+    node.signals.append(("db", earlier))
+
+    assert node.stop({"task-db": 60})
+    assert node.signals[1:] == [("db", expected)]
+
+
+def test_a_failed_stop_is_an_error_unless_the_container_is_gone():
+    gone, stuck = Node(web=0, db=5), Node(db=999)
+    gone.errors["web"] = EngineError("No such container", status=404)
+    stuck.errors["db"] = EngineError("cannot stop container", status=500)
+
+    assert gone.stop({})
+    with pytest.raises(EngineError, match="cannot stop"):
+        stuck.stop({})
