@@ -88,7 +88,8 @@ def _resource(
         case "security-group":
             return "aws_security_group", {"name": name, **_rules(name, planned, ids), **vpc, **tags}
         case "launch-template":
-            return "aws_launch_template", {"name": name, "instance_type": planned["machine"], **tags}
+            machine = {"instance_type": planned["machine"], "monitoring": {"enabled": planned.get("monitoring", False)}}
+            return "aws_launch_template", {"name": name, **machine, **tags}
         case "auto-scaling-group":
             return "aws_autoscaling_group", _group(name, planned, ids)
     return _balancer(kind, planned, ids, {"name": name, **tags}, vpc)
