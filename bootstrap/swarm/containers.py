@@ -22,6 +22,8 @@ from bootstrap.swarm.view import View
 _Result = TypeVar("_Result")
 _POLL_INTERVAL = 1.0  # seconds
 _RETRY_TIMEOUT = 60.0  # seconds for which a node may fail to answer, once it has shown a container
+_FIRST_TIMEOUT = 3.0  # the same before that, when its machine is probably off
+_MAX_STOPS = 5  # attempts
 _MIN_STOP_TIME = 15.0  # seconds for Docker's default grace period, even if the drain has used up its time
 _NO_RESPONSE = frozenset({"unreachable", "timeout", "host_off"})  # codes of errors; a refused login is a response
 _FORMAT = f'{{{{.Label "{SERVICE_LABEL}"}}}} {{{{.Mounts}}}}'
@@ -47,7 +49,7 @@ class SilentNode(NamedTuple):
 
     @property
     def is_off(self) -> bool:
-        return self.machine is None or self.machine.state == "stopped"
+        return self.machine is not None and self.machine.state == "stopped"
 
     def list_containers(self) -> list[Container]:
         """Raises BootstrapError with the code `unreached` if its machine does not respond, else `unconfirmed`."""
@@ -80,34 +82,43 @@ class SilentNode(NamedTuple):
         """Return when the node has no container of a task. One that is down and does not respond counts as off.
 
         Raises BootstrapError if one may be left `timeout` seconds after the monotonic time `began`. If the caller
-        `repairs` the engine, that of a node that is down need not answer.
+        `repairs` the engine, that of a node that is down need not answer, but its machine must.
         """
         if not answer.get("down"):
             self._await_empty(self.list_containers(), began, timeout, say)
         elif left := self._list_while_down(say, repairs):
             names = ", ".join(sorted({container.service for container in left}))
             say(f"{self.hostname}: it is down, so its tasks are stopped on the machine: {names}")
-            _retry(lambda: self._stop_tasks(answer.get("grace", {}), began + timeout))
+            self._stop_tasks(answer.get("grace", {}), began + timeout)
             self._await_empty(_retry(self.list_containers), began, timeout, say)
 
     def _list_while_down(self, say: Callable[[str], None], repairs: bool) -> list[Container]:
         try:
-            return [] if self.is_off else self.list_containers()
+            return [] if self.is_off else _retry(self.list_containers, _FIRST_TIMEOUT)
         except BootstrapError as error:
-            if error.code != "unreached" and not (repairs and error.code == "unconfirmed"):
+            if error.code != ("unconfirmed" if repairs else "unreached"):
                 raise
             say(f"warning: {self.hostname}: {error.what}")
             return []
 
-    def _stop_tasks(self, periods: dict[str, int], end: float) -> None:
+    def _stop_tasks(self, periods: dict[str, int | None], end: float) -> None:
         """The agent is sent, because `up` may not have updated that of a node that is down."""
-        seconds = max(end - time.monotonic(), _MIN_STOP_TIME)
 
         def stop(runner: Runner) -> None:
+            seconds = max(end - time.monotonic(), _MIN_STOP_TIME)
             agent = Agent(runner, self.hostname, sends=True)
             agent.call(STOP_TASKS, "--timeout", f"{seconds:.0f}", document=periods, timeout=seconds + ANSWER_MARGIN)
 
-        self._ask(stop, "cannot stop its tasks")
+        for remaining in reversed(range(_MAX_STOPS)):
+            try:
+                self._ask(stop, "cannot stop its tasks")
+            except BootstrapError as error:
+                if isinstance(error, LockedError) or not remaining:
+                    raise
+                time.sleep(_POLL_INTERVAL)
+                if _retry(self.list_containers):
+                    continue
+            return
 
     def _await_empty(self, left: list[Container], began: float, timeout: float, say: Callable[[str], None]) -> None:
         said = ""
@@ -123,14 +134,14 @@ class SilentNode(NamedTuple):
             left = _retry(self.list_containers)
 
 
-def _retry(ask: Callable[[], _Result]) -> _Result:
-    """Repeat a call to a node that has containers, so that one lost connection does not end the wait for them."""
+def _retry(ask: Callable[[], _Result], timeout: float = _RETRY_TIMEOUT) -> _Result:
+    """Repeat a call for `timeout` seconds after its first error, so that one lost connection does not end a wait."""
     end = None
     while True:
         try:
             return ask()
         except BootstrapError as error:
-            end = end or time.monotonic() + _RETRY_TIMEOUT
+            end = end or time.monotonic() + timeout
             if isinstance(error, LockedError) or time.monotonic() >= end:
                 raise
         time.sleep(_POLL_INTERVAL)

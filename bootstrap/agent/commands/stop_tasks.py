@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
+import signal
 import threading
 from collections.abc import Mapping
 
@@ -17,7 +18,7 @@ _SERVICE_ID = "com.docker.swarm.service.id"  # label of containers
 _POLL_INTERVAL = 0.5  # seconds
 
 
-def stop_tasks(context: Context, periods: Mapping[str, int], timeout: float) -> Done:
+def stop_tasks(context: Context, periods: Mapping[str, int | None], timeout: float) -> Done:
     """Stop all containers of tasks at once, and wait for at most `timeout` seconds. Raises EngineError.
 
     `periods`: see `grace` in Emptied. A container does not know its own grace period.
@@ -31,21 +32,35 @@ def stop_tasks(context: Context, periods: Mapping[str, int], timeout: float) -> 
             labels = container["Labels"]
             period = periods.get(labels[TASK_LABEL], periods.get(labels.get(_SERVICE_ID), UNKNOWN_GRACE))
             # It may be stopping already, and many programs exit without saving at a second signal.
-            if context.clock.wall() >= signalled.get(container["Id"], 0) + period:
+            if context.clock.wall() >= signalled.get(container["Id"], 0) + (
+                UNKNOWN_GRACE if period is None else period
+            ):
                 stops.begin(container["Id"], period)
         context.clock.sleep(_POLL_INTERVAL)
     return {"stopped": not left}
 
 
 def _read_signals(context: Context) -> dict[str, int]:
-    """When each container got its last signal, by ID. The engine keeps its last 256 events."""
+    """When each container last got its stop signal, by ID. The engine keeps its last 256 events."""
     filters = json.dumps({"type": ["container"], "event": ["kill"]})
     lines = context.engine.read("/events", since=1, until=f"{context.clock.wall():.6f}", filters=filters).splitlines()
-    return {event["Actor"]["ID"]: event["time"] for event in map(json.loads, lines)}
+    sent = ((event["Actor"], event["time"]) for event in map(json.loads, lines))
+    return {to["ID"]: at for to, at in sent if _may_stop(context.engine, to["ID"], to["Attributes"]["signal"])}
+
+
+def _may_stop(engine: Engine, container: str, number: str) -> bool:
+    """Whether this can be the container's stop signal. The engine also records others, such as one for a reload."""
+    try:
+        name = engine.request("GET", f"/containers/{container}/json")["Config"].get("StopSignal") or "TERM"
+    except EngineError as error:
+        if error.kind != "not_found":
+            raise
+        return False
+    return getattr(signal, f"SIG{name.upper().removeprefix('SIG')}", None) in (None, int(number))
 
 
 class _Stops:
-    """One request for each container. It stays open, since Docker 23.0 to 24.0.2 kills the container if the client leaves."""
+    """One request for each container. It stays open, since some versions of Docker 23 and 24 kill the container if the client leaves."""
 
     def __init__(self, engine: Engine, timeout: float) -> None:
         self._engine = copy.copy(engine)
@@ -53,12 +68,12 @@ class _Stops:
         self._begun: set[str] = set()
         self.error: EngineError | None = None
 
-    def begin(self, container: str, period: int) -> None:
+    def begin(self, container: str, period: int | None) -> None:
         if container not in self._begun:
             self._begun.add(container)
             threading.Thread(target=self._send, args=(container, period), daemon=True).start()
 
-    def _send(self, container: str, period: int) -> None:
+    def _send(self, container: str, period: int | None) -> None:
         try:
             self._engine.request("POST", f"/containers/{container}/stop", t=period)
         except EngineError as error:

@@ -94,11 +94,16 @@ def describe_down(context: Context, node_id: str) -> Emptied:
     """The answer with which the command line can stop the tasks of a node that is down. Raises EngineError."""
     engine = context.engine
     services, tasks = ask_leader(context.clock, lambda: (list_services(engine), read_node_tasks(engine, node_id)))
-    periods = {task.id: task.template.grace_period for task in tasks}
+    periods = {task.id: _find_grace([task.template]) for task in tasks}
     for service in services:
-        specs = filter(None, (service.spec, service.previous_spec))
-        periods[service.id] = max(template_of(spec).grace_period for spec in specs)
-    return {"unconfirmed": True, "down": True, "grace": {key: period // 10**9 for key, period in periods.items()}}
+        periods[service.id] = _find_grace([template_of(spec) for spec in (service.spec, service.previous_spec) if spec])
+    return {"unconfirmed": True, "down": True, "grace": periods}
+
+
+def _find_grace(templates: list[Template]) -> int | None:
+    """The longest grace period in seconds, or None if all leave it to the engine."""
+    is_set = any(template.container.get("StopGracePeriod") is not None for template in templates)
+    return max(template.grace_period for template in templates) // 10**9 if is_set else None
 
 
 def _find_last_stop(context: Context, node: Spec, waited: float) -> tuple[str, float]:

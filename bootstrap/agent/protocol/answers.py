@@ -60,7 +60,8 @@ class Emptied(TypedDict, total=False):
     drained: bool
     unconfirmed: bool  # it is down or sends no reports, so containers whose tasks swarm has forgotten may still run
     down: bool  # swarm cannot reach it, so its containers may still run
-    grace: dict[str, int]  # if it is down: the seconds in which they may stop, by the ID of their task or service
+    # If it is down: the seconds in which they may stop, by the ID of their task or service. None is the engine's default.
+    grace: dict[str, int | None]
     removed: bool  # false if it was gone already, or stays because it is `unconfirmed`
     emptied: bool  # it had no tasks left when it was removed, or was down
 

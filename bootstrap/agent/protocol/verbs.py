@@ -93,7 +93,7 @@ INHERIT: Verb[answers.Restored, dict[str, int | None]] = _RESTORE.variant("inher
     "recovery.restore:inherit", STDIN)  # epoch
 LEAVE: Verb[None, Done] = Verb("leave", "leave the swarm and stay out of it until `join` or the next boot",
     "commands.handlers:leave", _flag("--force"))
-STOP_TASKS: Verb[dict[str, int], Done] = Verb("stop-tasks",
+STOP_TASKS: Verb[dict[str, int | None], Done] = Verb("stop-tasks",
     "stop the tasks of this node while it is down; JSON on stdin",
     "commands.stop_tasks:stop_tasks", STDIN, _TIMEOUT)  # `grace` of Emptied
 STATUS: Verb[None, Report] = Verb("status", "print what this node knows about itself and the swarm",

@@ -69,7 +69,7 @@ def describe_removal(session: Session, member: Member) -> list[str]:
     lines = session.describe_volumes([member.node])
     if member.node["state"] == "down" and member.instance is not None and member.instance.state == "running":
         lines.append(
-            f"{member.name}: it is down; if its machine or its engine does not respond, its containers lose what they have not saved"
+            f"{member.name}: it is down; if its containers cannot be stopped on the machine, they lose what they have not saved"
         )
     if member.manager and member.instance is not None and not member.works:
         dead = read_timer(session.provider.control(), "dead")

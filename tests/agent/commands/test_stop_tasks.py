@@ -9,7 +9,7 @@ import pytest
 from bootstrap.agent.commands.stop_tasks import UNKNOWN_GRACE, stop_tasks
 from bootstrap.agent.engine.api import Engine, EngineError
 
-START = 10_000
+START, ENGINE_DEFAULT = 10_000, 120
 
 
 class Node(Engine):
@@ -18,7 +18,7 @@ class Node(Engine):
     def __init__(self, **needs):
         super().__init__("/nowhere")
         self.needs, self.time, self.threads = needs, [START], set(threading.enumerate())
-        self.signals, self.ends, self.errors = [], {}, {}
+        self.signals, self.ends, self.errors, self.config = [], {}, {}, {}
 
     def now(self):
         return self.time[0]
@@ -39,10 +39,15 @@ class Node(Engine):
         ]
 
     def read(self, *_, **__):
-        return "\n".join(json.dumps({"Actor": {"ID": name}, "time": START + at}) for name, at in self.signals).encode()
+        actors = (({"ID": name, "Attributes": {"signal": "15"}}, at) for name, at in self.signals)
+        return "\n".join(json.dumps({"Actor": actor, "time": START + at}) for actor, at in actors).encode()
 
-    def request(self, _, path, t):
-        name = path.split("/")[2]
+    def request(self, method, path, t=None):
+        if method == "GET":
+            return {"Config": self.config}
+        return self._stop(path.split("/")[2], ENGINE_DEFAULT if t is None else t)
+
+    def _stop(self, name, t):
         self.signals.append((name, self.now() - START))
         self.ends.setdefault(name, self.now() + min(t, self.needs[name]))
         if name in self.errors:
@@ -53,12 +58,12 @@ class Node(Engine):
 
 
 def test_all_tasks_stop_at_once_with_their_own_grace_periods():
-    node = Node(known=999, forgotten=999, removed=999, quick=3)
+    node = Node(known=999, forgotten=999, removed=999, quick=3, unset=999)
 
-    assert node.stop({"task-known": 40, "service-known": 1, "service-forgotten": 90})
+    assert node.stop({"task-known": 40, "service-known": 1, "service-forgotten": 90, "task-unset": None})
 
     ends = {name: end - START for name, end in node.ends.items()}
-    assert ends == {"known": 40, "forgotten": 90, "removed": UNKNOWN_GRACE, "quick": 3}
+    assert ends == {"known": 40, "forgotten": 90, "removed": UNKNOWN_GRACE, "quick": 3, "unset": ENGINE_DEFAULT}
 
 
 def test_a_second_call_after_a_timeout_sends_no_second_signal():
@@ -68,10 +73,13 @@ def test_a_second_call_after_a_timeout_sends_no_second_signal():
     assert node.signals == [("db", 0)]
 
 
-@pytest.mark.parametrize(("earlier", "expected"), [(-20, 40), (-3600, 0)])
-def test_a_container_that_survives_an_earlier_signal_is_stopped(earlier, expected):
+@pytest.mark.parametrize(
+    ("earlier", "own", "expected"), [(-20, "", 40), (-20, "15", 40), (-3600, "", 0), (-20, "SIGINT", 0)]
+)
+def test_a_container_that_survives_an_earlier_signal_is_stopped(earlier, own, expected):
     node = Node(db=5)
     node.signals.append(("db", earlier))
+    node.config["StopSignal"] = own
 
     assert node.stop({"task-db": 60})
     assert node.signals[1:] == [("db", expected)]

@@ -267,13 +267,14 @@ def test_a_node_that_is_down_stays_drained_until_its_tasks_are_stopped(cluster, 
 
     swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, instance)
     swarm.tasks.append({"ID": "t1", "NodeID": target, "Spec": template(40), "Status": {"State": "running"}})
+    swarm.tasks.append({"ID": "t2", "NodeID": target, "Status": {"State": "running"}})
     spec, previous = ({"Name": "db", "TaskTemplate": template(seconds)} for seconds in (1, 90))
     swarm.services.append({"ID": "s1", "Spec": spec, "PreviousSpec": previous})
     cluster.hosts[instance].engine.up = False
 
     answer = removal.remove(cluster.leader.context, target, 5, if_silent="return")
 
-    assert (answer["removed"], answer["down"], answer["grace"]) == (False, True, {"t1": 40, "s1": 90})
+    assert (answer["removed"], answer["down"], answer["grace"]) == (False, True, {"t1": 40, "t2": None, "s1": 90})
     assert cluster.nodes()[instance]["Spec"]["Availability"] == "drain"
     assert removal.remove(cluster.leader.context, target, 5, if_silent="continue")["removed"]
     assert instance not in cluster.nodes()

@@ -34,7 +34,9 @@ def cluster(monkeypatch):
 
 
 @pytest.mark.parametrize("words", [["drain"], ["remove", "--yes"], ["replace", "--yes"]])
-@pytest.mark.parametrize(("state", "outputs"), [("ready", [STOPPING, LOST, None, STOPPING, ""]), ("down", [STOPPING])])
+@pytest.mark.parametrize(
+    ("state", "outputs"), [("ready", [STOPPING, LOST, None, STOPPING, ""]), ("down", [LOST, STOPPING])]
+)
 def test_a_command_waits_until_the_node_has_no_container(cluster, monkeypatch, words, state, outputs):
     session, world = cluster
     world.silent[NODE], usual, left_at_removal = [*outputs], FakeRunner._change, []
@@ -88,6 +90,23 @@ def test_drain_fails_if_a_task_of_a_node_that_is_down_needs_more_than_its_timeou
     result = speaker(session)("drain", "prod.yml", NODE)
 
     assert (result.exit_code, "a container of shop_queue still runs" in result.stderr) == (1, True), result.stderr
+
+
+@pytest.mark.parametrize(("losses", "code"), [(2, 0), (99, 1)])
+def test_a_long_stop_is_repeated_after_a_lost_connection(cluster, monkeypatch, losses, code):
+    (session, world), usual, errors = cluster, FakeRunner._stop_tasks, [LOST] * losses
+    world.silent[NODE], world.nodes[NODE]["state"] = [STOPPING], "down"
+
+    def stop(*arguments):
+        containers.time.sleep(100)
+        if errors:
+            raise errors.pop()
+        return usual(*arguments)
+
+    monkeypatch.setattr(FakeRunner, "_stop_tasks", stop)
+    result = speaker(session)("drain", "prod.yml", NODE)
+
+    assert (result.exit_code, "cannot stop its tasks" in result.stderr) == (code, bool(code)), result.stderr
 
 
 def test_drain_fails_if_a_node_that_has_shown_a_container_stays_unreachable(cluster):
