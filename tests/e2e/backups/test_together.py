@@ -1,5 +1,6 @@
 """Backups in the cluster of the year: a database, sites, logs and alerts, under traffic, through a roll and failures."""
 
+import subprocess
 from collections import Counter
 
 import pytest
@@ -27,6 +28,15 @@ class BackedUp(Together):
         daemon["insecure-registries"].append(mirror)
         backup = self.outside.describe(self.name, DATA, image=f"{mirror}/{RESTIC}")
         return document | ({"backup": backup} if self.services else {})
+
+    def read_dumps(self):
+        """All good ones, or none if one cannot be read: after a backup, the leader deletes those that have expired."""
+        good = [one["id"] for one in self.face.json("backups", "shop_db")["backups"] if one["state"] == "good"]
+        try:
+            return [self.outside.restic(self.name, "dump", "--no-lock", key, "/shop_db.dump") for key in good]
+        except subprocess.CalledProcessError as error:
+            print(error.stderr)  # noqa: T201 - shown if the test fails
+            return []
 
 
 @pytest.fixture
@@ -56,9 +66,8 @@ def test_rows_come_back_after_a_roll_and_failures(cluster, outside):
     acknowledged = cluster.list_acknowledged()
     for name in ("shop_db", "logs_data"):
         face.json("backup", "--data", name)
-    for one in face.json("backups", "shop_db")["backups"]:
-        dump = outside.restic(cluster.name, "dump", one["id"], "/shop_db.dump") if one["state"] == "good" else None
-        assert dump is None or "database cluster dump complete" in dump
+    for dump in eventually("readable dumps", cluster.read_dumps, 300):
+        assert "database cluster dump complete" in dump
 
     cluster.begin("restore")
     cluster.sql("drop table rows")
