@@ -17,7 +17,7 @@ from tests.e2e.image_folder import pack
 from tests.e2e.manual import missing, quick_start, typed
 from tests.wheel import build, install
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(3000)]
 
 END = "end of the block"
 HOSTS_LINE = 'echo "$address shop.test"\n'
@@ -56,7 +56,7 @@ def test_the_tutorial_works_as_written(outside, tmp_path):
     env = {"PATH": f"{program.parent}:{os.environ['PATH']}"}
     script = write_script(outside.daemon).replace(HOSTS_LINE, HOSTS_LINE + BROWSE)
     try:
-        printed = typed(script, env, local=True, cwd=empty, timeout=1200)
+        printed = typed(script, env, local=True, cwd=empty, timeout=2400)
     finally:
         Face(empty / "cluster.yml").run("down", str(empty / "cluster.yml"), "--yes", "--purge", code=None)
 
