@@ -26,7 +26,7 @@ https: {{pool: edge, tls: internal, sites: {{{SITE}: "shop_web:8080"}}}}
 
 def write_files(folder, idle):
     """Write the files of KEYS. The stack runs in the pool `web`."""
-    (block,) = quick_start("autoscaling")
+    block = "".join(quick_start("autoscaling"))
     stack = re.search(r"cat >shop.yml <<'END'\n(.*?)^END", block, re.DOTALL | re.MULTILINE)[1]
     stack = stack.replace("node.role == worker", "node.labels.bootstrap.pool == web")
     (folder / "shop.yml").write_text(stack.replace("idle: 1m", f"idle: {idle}"))
