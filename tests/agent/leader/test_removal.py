@@ -254,10 +254,12 @@ def test_a_node_gets_its_availability_back_if_the_swarm_refuses(three: Cluster, 
 
 def test_a_drain_does_not_wait_for_a_node_that_is_down(cluster: Cluster) -> None:
     swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-04")
-    swarm.tasks.append({"NodeID": target, "Status": {"State": "running"}})
+    swarm.tasks.append({"ID": "t1", "NodeID": target, "Status": {"State": "running"}})
     cluster.hosts["i-04"].engine.up = False
 
-    assert removal.drain(cluster.leader.context, target, 5, if_silent="return")["down"]
+    answer = removal.drain(cluster.leader.context, target, 5, if_silent="return")
+
+    assert answer == {"unconfirmed": True, "down": True, "grace": {"t1": None}}
 
 
 @pytest.mark.parametrize("instance", ["i-04", "i-02"])
