@@ -51,7 +51,7 @@ from bootstrap.providers.base import (
 )
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
-from bootstrap.swarm.containers import call_drain, choose_agent, find_silent, is_incomplete
+from bootstrap.swarm.containers import LastTasks, call_drain, find_silent, is_incomplete, owns_tasks
 from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
@@ -296,11 +296,10 @@ class Session:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""
         arguments, began = (node_id, "--hold", "--timeout", f"{timeout:g}"), time.monotonic()
         view = self.ask()
-        agent = choose_agent(view, node_id)
-        answer = call_drain(agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + ANSWER_MARGIN)
+        answer = call_drain(view, verbs.DRAIN, *arguments, timeout=timeout + ANSWER_MARGIN)
         report_interrupted(answer, node_id, self.say)
-        if is_incomplete(answer):
-            find_silent(self.provider, view.nodes)[node_id].complete_drain(answer, began, timeout, self.say)
+        if is_incomplete(answer) and all(owns_tasks(view, node) for node in view.nodes if node["id"] == node_id):
+            LastTasks(find_silent(self.provider, view.nodes)[node_id], view, timeout, self.say).end(answer, began)
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from enum import StrEnum
 from typing import Any, ClassVar, Protocol, Self, runtime_checkable
@@ -142,6 +142,9 @@ class Change:
     old: Resource | None = None
     fields: tuple[FieldChange, ...] = ()
     services: tuple[ServiceChange, ...] | None = None  # of a stack, if they are known
+    before_delete: Callable[[], object] | None = field(
+        default=None, compare=False, repr=False
+    )  # may raise to keep `old`
 
     @property
     def disruption(self) -> Disruption:

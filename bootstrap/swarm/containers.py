@@ -1,6 +1,6 @@
 """Ask a node itself for the containers of its tasks. The managers cannot see them end if it sends no reports.
 
-This needs neither its resident agent nor the port of the reports. On a node that is down, the tasks are also stopped.
+This needs neither its resident agent nor the port of the reports. If swarm cannot stop the tasks, they are stopped there.
 """
 
 from __future__ import annotations
@@ -9,11 +9,12 @@ import time
 from collections.abc import Callable, Iterable
 from typing import NamedTuple, TypeVar
 
-from bootstrap.agent.protocol.answers import Emptied
+from bootstrap.agent.protocol.answers import DOWN, Emptied
+from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.names import SERVICE_LABEL
 from bootstrap.agent.protocol.report import NodeReport
-from bootstrap.agent.protocol.verbs import STOP_TASKS, Verb
-from bootstrap.errors import EXIT_USAGE, BootstrapError, LockedError
+from bootstrap.agent.protocol.verbs import GRACE_PERIODS, RETURN, STOP_TASKS, Verb
+from bootstrap.errors import EXIT_USAGE, BootstrapError, InterruptedRun, LockedError
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.remote.runner import CommandFailed, Runner
@@ -26,6 +27,7 @@ _FIRST_TIMEOUT = 3.0  # the same before that, when its machine is probably off
 _MAX_STOPS = 5  # attempts
 _MIN_STOP_TIME = 15.0  # seconds for Docker's default grace period, even if the drain has used up its time
 _NO_RESPONSE = frozenset({"unreachable", "timeout", "host_off"})  # codes of errors; a refused login is a response
+_FINAL = (InterruptedRun, LockedError)  # errors that end the run
 _FORMAT = f'{{{{.Label "{SERVICE_LABEL}"}}}} {{{{.Mounts}}}}'
 _LIST = f"timeout 20 docker ps --no-trunc --filter label={SERVICE_LABEL} --format '{_FORMAT}'"
 # An engine that was stopped has stopped its containers, and a request to its socket would start it.
@@ -57,16 +59,25 @@ class SilentNode(NamedTuple):
         parts = (line.partition(" ") for line in lines)
         return [Container(service, [*filter(None, mounts.split(","))]) for service, _, mounts in parts]
 
+    def stop_tasks(self, uid: str, periods: dict[str, int | None], seconds: float) -> None:
+        """Raises as `list_containers` does. The agent is sent, because `up` may not have updated the installed one."""
+
+        def stop(runner: Runner) -> None:
+            agent, arguments = Agent(runner, self.hostname, sends=True), (uid, "--timeout", f"{seconds:.0f}")
+            agent.call(STOP_TASKS, *arguments, document=periods, timeout=seconds + ANSWER_MARGIN)
+
+        self._ask(stop, "cannot stop its tasks")
+
     def _ask(self, run: Callable[[Runner], _Result], failure: str) -> _Result:
         fix = "`bootstrap doctor FILE` shows the cause"
         if self.machine is None:
             raise BootstrapError(f"{failure}: its machine is unknown", where=self.hostname, fix=fix, code="unreached")
         try:
             return run(self.provider.runner(self.machine))
-        except LockedError:
+        except _FINAL:
             raise
         except BootstrapError as error:
-            what = f"{failure}: the managers do not hear from it, and {error.what}"
+            what = f"{failure}, either through the managers or on its machine: {error.what}"
             code = "unreached" if error.code in _NO_RESPONSE else "unconfirmed"
             raise BootstrapError(what, where=self.hostname, fix=fix, code=code) from None
 
@@ -76,62 +87,78 @@ class SilentNode(NamedTuple):
             raise CommandFailed(self.hostname, "docker ps", result)
         return result.stdout
 
-    def complete_drain(
-        self, answer: Emptied, began: float, timeout: float, say: Callable[[str], None], *, repairs: bool = False
-    ) -> None:
+
+class LastTasks(NamedTuple):
+    """The tasks that a manager's drain may have left on a machine. The whole drain has `timeout` seconds."""
+
+    node: SilentNode
+    view: View
+    timeout: float
+    say: Callable[[str], None]
+
+    def end(self, answer: Emptied, began: float, *, repairs: bool = False) -> None:
         """Return when the node has no container of a task. One that is down and does not respond counts as off.
 
         Raises BootstrapError if one may be left `timeout` seconds after the monotonic time `began`. If the caller
         `repairs` the engine, that of a node that is down need not answer, but its machine must.
         """
         if not answer.get("down"):
-            self._await_empty(self.list_containers(), began, timeout, say)
-        elif left := self._list_while_down(say, repairs):
+            self._await_empty(_retry(self.node.list_containers, _FIRST_TIMEOUT), began)
+        elif left := self._list_while_down(repairs):
             names = ", ".join(sorted({container.service for container in left}))
-            say(f"{self.hostname}: it is down, so its tasks are stopped on the machine: {names}")
-            self._stop_tasks(answer.get("grace", {}), began + timeout)
-            self._await_empty(_retry(self.list_containers), began, timeout, say)
+            self.say(f"{self.node.hostname}: stopping its tasks on the machine, since swarm cannot: {names}")
+            self._stop(began + self.timeout)
+            self._await_empty(_retry(self.node.list_containers), began)
 
-    def _list_while_down(self, say: Callable[[str], None], repairs: bool) -> list[Container]:
+    def end_or_warn(self, answer: Emptied = DOWN, began: float | None = None) -> BootstrapError | None:
+        """The same before the machine is deleted. A broken one must remain replaceable, so its error is returned.
+
+        Other errors, such as a manager's, are raised, and the machine stays.
+        """
         try:
-            return [] if self.is_off else _retry(self.list_containers, _FIRST_TIMEOUT)
+            self.end(answer, began or time.monotonic())
+        except BootstrapError as error:
+            if error.code not in {"unreached", "unconfirmed", "drain_timeout"}:
+                raise
+            self.say(f"warning: {self.node.hostname}: {error.what}; it is removed all the same")
+            return error
+        return None
+
+    def _list_while_down(self, repairs: bool) -> list[Container]:
+        try:
+            return [] if self.node.is_off else _retry(self.node.list_containers, _FIRST_TIMEOUT)
         except BootstrapError as error:
             if error.code != ("unconfirmed" if repairs else "unreached"):
                 raise
-            say(f"warning: {self.hostname}: {error.what}")
+            self.say(f"warning: {self.node.hostname}: {error.what}")
             return []
 
-    def _stop_tasks(self, periods: dict[str, int | None], end: float) -> None:
-        """The agent is sent, because `up` may not have updated that of a node that is down."""
-
-        def stop(runner: Runner) -> None:
-            seconds = max(end - time.monotonic(), _MIN_STOP_TIME)
-            agent = Agent(runner, self.hostname, sends=True)
-            agent.call(STOP_TASKS, "--timeout", f"{seconds:.0f}", document=periods, timeout=seconds + ANSWER_MARGIN)
-
+    def _stop(self, end: float) -> None:
+        uid = (self.view.document["control"] or NO_CONTROL)["uid"]
+        periods = _retry(lambda: self.view.current_agent.call(GRACE_PERIODS))
         for remaining in reversed(range(_MAX_STOPS)):
             try:
-                self._ask(stop, "cannot stop its tasks")
+                self.node.stop_tasks(uid, periods, max(end - time.monotonic(), _MIN_STOP_TIME))
             except BootstrapError as error:
-                if isinstance(error, LockedError) or not remaining:
+                if isinstance(error, _FINAL) or not remaining:
                     raise
                 time.sleep(_POLL_INTERVAL)
-                if _retry(self.list_containers):
+                if _retry(self.node.list_containers):
                     continue
             return
 
-    def _await_empty(self, left: list[Container], began: float, timeout: float, say: Callable[[str], None]) -> None:
-        said = ""
+    def _await_empty(self, left: list[Container], began: float) -> None:
+        hostname, said = self.node.hostname, ""
         while names := sorted(container.service for container in left):
-            if time.monotonic() >= began + timeout:
-                what = f"after {timeout:g} s, a container of {names[0]} still runs"
-                fix = f"run `bootstrap ssh FILE {self.hostname} -- docker ps` to see it, or allow more time with `timeouts.drain`"
-                raise BootstrapError(what, where=self.hostname, fix=fix, code="drain_timeout")
+            if time.monotonic() >= began + self.timeout:
+                what = f"after {self.timeout:g} s, a container of {names[0]} still runs"
+                fix = f"run `bootstrap ssh FILE {hostname} -- docker ps` to see it, or allow more time with `timeouts.drain`"
+                raise BootstrapError(what, where=hostname, fix=fix, code="drain_timeout")
             if said not in names:
                 said = names[0]
-                say(f"{self.hostname}: waiting for a container of {said}")
+                self.say(f"{hostname}: waiting for a container of {said}")
             time.sleep(_POLL_INTERVAL)
-            left = _retry(self.list_containers)
+            left = _retry(self.node.list_containers)
 
 
 def _retry(ask: Callable[[], _Result], timeout: float = _RETRY_TIMEOUT) -> _Result:
@@ -142,30 +169,40 @@ def _retry(ask: Callable[[], _Result], timeout: float = _RETRY_TIMEOUT) -> _Resu
             return ask()
         except BootstrapError as error:
             end = end or time.monotonic() + timeout
-            if isinstance(error, LockedError) or time.monotonic() >= end:
+            if isinstance(error, _FINAL) or time.monotonic() >= end:
                 raise
         time.sleep(_POLL_INTERVAL)
 
 
 def is_incomplete(answer: Emptied) -> bool:
-    """Whether a drain needs `complete_drain`. An older agent says only `down` of a node that is down."""
+    """Whether a drain needs `LastTasks.end`. An older agent says only `down` of a node that is down."""
     return answer.get("unconfirmed", False) or answer.get("down", False)
 
 
-def choose_agent(view: View, node_id: str) -> Agent:
-    """The manager's agent that drains this node. An older one would ignore the tasks of a node that is down."""
+def call_drain(
+    view: View, verb: Verb[None, Emptied], node_id: str, *options: str, if_silent: str = RETURN, timeout: float
+) -> Emptied:
+    """Run a verb that drains a node on a manager.
+
+    An older agent ignores the tasks of a node that is down. So this version is sent for such a node, and after an older
+    agent's success, any node counts as down. It is not always sent, since the older leader might undo its moves.
+    """
     is_down = any(node["id"] == node_id and node["state"] == "down" for node in view.nodes)
-    return view.current_agent if is_down else view.agent
-
-
-def call_drain(agent: Agent, verb: Verb[None, Emptied], *arguments: str, if_silent: str, timeout: float) -> Emptied:
-    """Run a verb that drains a node. An older agent lacks the option, and never answers `unconfirmed`."""
+    agent = view.current_agent if is_down else view.agent
     try:
-        return agent.call(verb, *arguments, "--if-silent", if_silent, timeout=timeout)
+        answer = agent.call(verb, node_id, *options, "--if-silent", if_silent, timeout=timeout)
     except CommandFailed as error:
-        if error.result.code != EXIT_USAGE:
+        if error.result.code != EXIT_USAGE:  # else it is too old for the option
             raise
-    return agent.call(verb, *arguments, timeout=timeout)
+        answer = agent.call(verb, node_id, *options, timeout=timeout)
+    is_doubtful = agent != view.current_agent and answer.get("emptied", True) and not is_incomplete(answer)
+    return {**answer, **DOWN} if is_doubtful else answer
+
+
+def owns_tasks(view: View, node: NodeReport) -> bool:
+    """Whether the tasks on its machine are this node's. A machine that has joined again also has former nodes."""
+    same = (other for other in view.nodes if node["instance"] and other["instance"] == node["instance"])
+    return max(same, key=lambda other: other["state"] != "down", default=node)["id"] == node["id"]
 
 
 def find_silent(provider: Provider, nodes: Iterable[NodeReport]) -> dict[str, SilentNode]:

@@ -15,12 +15,11 @@ from bootstrap.agent.protocol.control import NO_CONTROL, Control, Replacement, T
 from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_POOL
 from bootstrap.agent.protocol.report import NodeReport
 from bootstrap.agent.protocol.text import format_stamp
-from bootstrap.errors import BootstrapError, LockedError
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.resource import OnlyDeleted, Resource
+from bootstrap.model.resource import OnlyDeleted, Plan, Resource
 from bootstrap.providers.base import Instance, Provider
-from bootstrap.remote.agent import Agent
-from bootstrap.swarm.containers import SilentNode, call_drain, choose_agent, is_incomplete
+from bootstrap.swarm.containers import LastTasks, SilentNode, call_drain, is_incomplete, owns_tasks
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
@@ -42,15 +41,15 @@ class Node(OnlyDeleted):
     host: str = field(default="", compare=False, kw_only=True)  # hostname of its machine, if known
     drain: int = field(compare=False, repr=False, kw_only=True)  # seconds
     margin: float = field(compare=False, repr=False, kw_only=True)  # seconds that the agent may need after the drain
-    agent: Agent = field(compare=False, repr=False, kw_only=True)
+    view: View = field(compare=False, repr=False, kw_only=True)
     say: Callable[[str], None] = field(compare=False, repr=False, kw_only=True)
-    direct: SilentNode | None = field(default=None, compare=False, repr=False, kw_only=True)  # if it has a machine
+    last: LastTasks | None = field(default=None, compare=False, repr=False, kw_only=True)  # if it has a machine
     is_active: bool = field(default=False, compare=False, repr=False, kw_only=True)  # its availability in the plan
 
     @property
     def asks_itself(self) -> bool:
         """Whether no other manager responded when this plan was made, so that the node would have to remove itself."""
-        return self.host == self.agent.where
+        return self.host == self.view.where
 
     def delete(self) -> None:
         """Move its tasks, then drain, demote and remove the node. BootstrapError if the quorum could be lost."""
@@ -61,29 +60,21 @@ class Node(OnlyDeleted):
                 fix="repair the other managers, see `bootstrap status`; then run the same command again",
                 code="guard",
             )
-        began, direct = time.monotonic(), self.direct if self.direct and not self.direct.is_off else None
-        answer = self._remove(verbs.RETURN if direct else verbs.ESTIMATE)
-        if direct and is_incomplete(answer):
-            answer = self._remove_drained(self._await_empty(direct, answer, began))
+        began, last = time.monotonic(), self.last if self.last and not self.last.node.is_off else None
+        answer = self._remove(verbs.RETURN if last else verbs.ESTIMATE)
+        if last and is_incomplete(answer):
+            error = last.end_or_warn(answer, began)
+            if not answer.get("removed"):
+                is_unseen = error is not None and error.code != "drain_timeout"
+                answer = self._remove_drained(verbs.ESTIMATE if is_unseen else verbs.CONTINUE)
         if answer.get("emptied") is False:
             self.say(f"{self.name}: removed with running tasks, because they did not end within {self.drain} s")
 
     def _remove(self, if_silent: str) -> Emptied:
         arguments = (self.id, "--timeout", str(self.drain))
-        answer = call_drain(self.agent, verbs.REMOVE, *arguments, if_silent=if_silent, timeout=self.drain + self.margin)
+        answer = call_drain(self.view, verbs.REMOVE, *arguments, if_silent=if_silent, timeout=self.drain + self.margin)
         report_interrupted(answer, self.name, self.say)
         return answer
-
-    def _await_empty(self, direct: SilentNode, answer: Emptied, began: float) -> str:
-        """Returns the value of `--if-silent` for the removal. A broken machine must remain replaceable, so it is removed in any case."""
-        try:
-            direct.complete_drain(answer, began, self.drain, self.say)
-        except LockedError:
-            raise
-        except BootstrapError as error:
-            self.say(f"warning: {self.name}: {error.what}; it is removed all the same")
-            return verbs.CONTINUE if error.code == "drain_timeout" else verbs.ESTIMATE
-        return verbs.CONTINUE
 
     def _remove_drained(self, if_silent: str) -> Emptied:
         """After a refusal, the agent restores the availability that it has found, which is now `drain`."""
@@ -92,7 +83,7 @@ class Node(OnlyDeleted):
         except BootstrapError as error:
             if error.code == "guard" and self.is_active:
                 with suppress(BootstrapError):
-                    self.agent.call(verbs.ACTIVATE, self.id, timeout=self.margin)
+                    self.view.agent.call(verbs.ACTIVATE, self.id, timeout=self.margin)
             raise
 
 
@@ -162,6 +153,7 @@ def leaving_nodes(
     for node, machine in going:
         pool = machine.instance.pool if machine.instance else ""
         chain = previous if node["role"] == "manager" else ()
+        last = _find_last_tasks(cluster, provider, view, machine, say)
         resource = Node(
             machine.host.name if names[machine.host.name] == 1 else f"{machine.host.name}.{node['id'][:12]}",
             node["role"],
@@ -170,9 +162,9 @@ def leaving_nodes(
             host=machine.host.name,
             drain=(cluster.pool(pool) or cluster.managers).timeouts.drain,
             margin=_margin(view),
-            agent=choose_agent(view, node["id"]),
+            view=view,
             say=say,
-            direct=SilentNode(machine.host.name, machine.instance, provider),
+            last=last if owns_tasks(view, node) else None,
             is_active=node["availability"] == "active",
             depends=(machine.host.key, *machine.host.after, *behind, *chain),
         )
@@ -180,6 +172,30 @@ def leaving_nodes(
         if node["role"] == "manager":
             previous = (resource.key,)
     return resources
+
+
+def with_last_tasks(
+    cluster: Cluster, provider: Provider, view: View, hosts: Mapping[str, Leaving], say: Callable[[str], None], *, plan: Plan
+) -> Plan:  # fmt: skip
+    """Return the plan in which a machine without a node stops its tasks before it is deleted.
+
+    The engine of a removed node keeps them running until it leaves the swarm.
+    """
+    members = {node["instance"] for node in view.nodes}
+    stops = {
+        machine.host.key: _find_last_tasks(cluster, provider, view, machine, say).end_or_warn
+        for machine in hosts.values()
+        if machine.instance and machine.instance.id not in members
+    }
+    changes = (replace(change, before_delete=stops.get(change.resource.key)) for change in plan.changes)
+    return replace(plan, changes=tuple(changes))
+
+
+def _find_last_tasks(
+    cluster: Cluster, provider: Provider, view: View, machine: Leaving, say: Callable[[str], None]
+) -> LastTasks:
+    pool = cluster.pool(machine.instance.pool if machine.instance else "") or cluster.managers
+    return LastTasks(SilentNode(machine.host.name, machine.instance, provider), view, pool.timeouts.drain, say)
 
 
 def _turn(view: View, node: NodeReport, machine: Leaving) -> tuple[Any, ...]:
@@ -190,7 +206,7 @@ def _turn(view: View, node: NodeReport, machine: Leaving) -> tuple[Any, ...]:
 def single_node(cluster: Cluster, view: View, node: NodeReport, say: Callable[[str], None]) -> Node:
     """Return a node whose machine does not exist any more or does not belong to the cluster."""
     drain = (cluster.pool(node["labels"].get(LABEL_POOL, "")) or cluster.managers).timeouts.drain
-    settings: dict[str, Any] = {"drain": drain, "margin": _margin(view), "agent": view.agent, "say": say}
+    settings: dict[str, Any] = {"drain": drain, "margin": _margin(view), "view": view, "say": say}
     return Node(node["hostname"] or node["id"], node["role"], id=node["id"], pool="", **settings)
 
 

@@ -209,7 +209,7 @@ class FakeRunner:
         if verb == "remove" and (why := self.world.guarded(rest[0])) is not None:
             return Result(1, json.dumps({"error": {"code": "guard", "what": why, "where": rest[0], "fix": ""}}))
         if verb == "stop-tasks":
-            return self._stop_tasks(json.loads(given["stdin"]), float(rest[1]))
+            return self._stop_tasks(json.loads(given["stdin"]), float(rest[-1]))
         with ONE_AT_A_TIME:
             return Result(0, json.dumps(self._do(verb, rest, json.loads(given["stdin"] or "{}") if sent else given)))
 
@@ -238,7 +238,7 @@ class FakeRunner:
             return document
         if verb == "volumes":
             return {"volumes": {f"n-{name}": found for name, found in world.volumes.items() if f"n-{name}" in rest}}
-        if verb in {"interruptions", "await-tasks", "spread", "failed-tasks"}:
+        if verb in {"interruptions", "await-tasks", "spread", "failed-tasks", "grace-periods"}:
             return self._describe_tasks(verb, document)
         if verb == "backup":
             return self._back_up(rest, document)
@@ -251,10 +251,12 @@ class FakeRunner:
 
     def _describe_drained(self, node_id):
         if any(one["id"] == node_id and one["state"] == "down" for one in self.world.nodes.values()):
-            return {"unconfirmed": True, "down": True, "grace": {"t1": self.world.grace}}
+            return {"unconfirmed": True, "down": True}
         return {"unconfirmed": True} if node_id[2:] in self.world.silent else {}
 
     def _describe_tasks(self, verb: str, document: dict[str, Any]) -> dict[str, Any]:
+        if verb == "grace-periods":
+            return {"t1": self.world.grace}
         if verb == "failed-tasks":
             task = {"node": "n-prod-web-1", "state": "failed", "time": "2026-01-01T00:00:00Z", "lines": ["panic"]}
             return {"tasks": [{**task, "service": name} for name in document["services"]]}
@@ -283,7 +285,7 @@ class FakeRunner:
         world = self.world
         if verb == "remove":
             world.nodes = {name: one for name, one in world.nodes.items() if one["id"] != rest[0]}
-            return {"emptied": world.emptied}
+            return {"removed": True, "emptied": world.emptied}
         if verb == "install":
             return {"agent": agent_version()}
         if verb == "record-agent":

@@ -1,28 +1,57 @@
-"""Stop the tasks of this node while it is down, so that swarm cannot: `stop-tasks`."""
+"""Stop the tasks of this node while swarm cannot, because it is down or removed: `stop-tasks`."""
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import json
 import signal
 import threading
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
-from bootstrap.agent.context import Context
+from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.errors import Refused
 from bootstrap.agent.protocol.answers import Done
 from bootstrap.agent.protocol.names import TASK_LABEL
+from bootstrap.agent.this_node import recall
 
 UNKNOWN_GRACE = 300  # seconds for a task whose service the managers have forgotten too
 _SERVICE_ID = "com.docker.swarm.service.id"  # label of containers
 _POLL_INTERVAL = 0.5  # seconds
 
 
-def stop_tasks(context: Context, periods: Mapping[str, int | None], timeout: float) -> Done:
+def stop_tasks(context: Context, uid: str, periods: Mapping[str, int | None], timeout: float) -> Done:
     """Stop all containers of tasks at once, and wait for at most `timeout` seconds. Raises EngineError.
 
-    `periods`: see `grace` in Emptied. A container does not know its own grace period.
+    `periods`: see `read_grace_periods`. A container does not know its own grace period.
     """
+    if recall(context).get("uid") != uid:  # a host on ssh may never have joined, or serve another swarm by now
+        raise Refused("its containers belong to another swarm, so they keep running", code="foreign")
+    with _staying(context):
+        return _stop_all(context, periods, timeout)
+
+
+@contextlib.contextmanager
+def _staying(context: Context) -> Iterator[None]:
+    """Keep the agent of a removed node from leaving the swarm, which would signal the containers again, or kill them.
+
+    A thread waits for the lock, so that an agent that hangs does not delay the stop.
+    """
+    ended = threading.Event()
+
+    def hold() -> None:
+        with membership_lock(context):
+            ended.wait()
+
+    threading.Thread(target=hold, name="stay", daemon=True).start()
+    try:
+        yield
+    finally:
+        ended.set()
+
+
+def _stop_all(context: Context, periods: Mapping[str, int | None], timeout: float) -> Done:
     end, signalled = context.clock.now() + timeout, _read_signals(context)
     stops = _Stops(context.engine, timeout)
     while (left := context.engine.labelled("containers/json", TASK_LABEL)) and context.clock.now() < end:

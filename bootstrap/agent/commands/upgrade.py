@@ -8,8 +8,8 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain
 from bootstrap.agent.guard import delaying
 from bootstrap.agent.leader import duties, emptying
-from bootstrap.agent.leader.running import Running, describe_down, find_running
-from bootstrap.agent.protocol.answers import Done, Emptied
+from bootstrap.agent.leader.running import Running, find_running
+from bootstrap.agent.protocol.answers import DOWN, Done, Emptied
 from bootstrap.agent.protocol.names import HOLD_FOR_UPGRADE, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, is_suspended
 from bootstrap.agent.protocol.verbs import ESTIMATE
 from bootstrap.agent.swarm import nodes
@@ -34,7 +34,7 @@ def suspend(context: Context, node_id: str, timeout: float, if_silent: str = EST
     left = _wait(context, end, lambda: _find_obstacle(context, watch, node_id, drained, if_silent))
     nodes.barrier(context.engine, observe(context).node_id)
     if left.is_down and if_silent != ESTIMATE:
-        answer = {**answer, **describe_down(context, node_id)}
+        answer = {**answer, **DOWN}
     return {"drained": True, **answer, **({"unconfirmed": True} if left.is_unconfirmed else {})}
 
 
@@ -102,7 +102,7 @@ def _find_obstacle(context: Context, watch: Watch, node_id: str, drained: float,
         if names := sorted(_describe(other, watch) for other in all_nodes if other.id in late):
             return Running(f"these managers are not stable: {', '.join(names)}")
     if node is None or node.state == "down":  # swarm shows its last tasks as running for a day
-        return Running(is_down=node is not None)
+        return Running(is_down=True)
     return find_running(context, node_id, context.clock.now() - drained, estimates=if_silent == ESTIMATE)
 
 

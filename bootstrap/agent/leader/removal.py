@@ -11,7 +11,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.metadata import list_machines
-from bootstrap.agent.protocol.answers import Emptied
+from bootstrap.agent.protocol.answers import DOWN, Emptied
 from bootstrap.agent.protocol.control import Control, timer
 from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.protocol.verbs import ESTIMATE, RETURN
@@ -23,7 +23,7 @@ from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 
 from . import emptying, workload
-from .running import Running, describe_down, find_running
+from .running import Running, find_running
 
 _MAX_TRIES = 5
 _RECONNECT_TIMEOUT = 30.0  # seconds in which a node that lost its connection returns
@@ -43,7 +43,7 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if
     while True:
         left = _find_left(context, node_id, drained, estimates=if_silent == ESTIMATE)
         if left.is_down and if_silent == RETURN:
-            return {**answer, **describe_down(context, node_id)}
+            return {**answer, **DOWN}
         if not left.why:
             return {**answer, "unconfirmed": True} if left.is_unconfirmed else answer
         if context.clock.now() >= end:
@@ -70,7 +70,7 @@ def _find_left(context: Context, node_id: str, drained: float, *, estimates: boo
         except EngineError as error:
             if error.kind != "not_found":  # else the leader has removed the node meanwhile
                 raise
-            return Running()
+            return Running(is_down=True)
         if not down or not left.why or context.clock.now() >= end:
             return Running(is_down=True) if down else left
         context.clock.sleep(1)
@@ -91,7 +91,7 @@ def remove(context: Context, node_id: str, timeout: float, if_silent: str = ESTI
     node = nodes.find(all_nodes, node_id)
     if node is None:
         rules.swap(context.store, lambda stored: rules.forget(stored, node_id), node_id)
-        return {"removed": False, "emptied": True}
+        return {**DOWN, "removed": False} if if_silent == RETURN else {"removed": False, "emptied": True}
     machines = list_machines(context.metadata, named_instances(control, all_nodes))
     proven = proven_gone(control, identify(control, all_nodes, machines), machines)
     try:
@@ -126,14 +126,12 @@ def _remove_guarded(
 
 def _drain_down(context: Context, node_id: str) -> Emptied:
     """Drain a node that is down, so that it gets no tasks if it returns before its removal."""
-    answer: Emptied = {"unconfirmed": True, "down": True}
     try:
-        answer = describe_down(context, node_id)
         nodes.set_availability(context.engine, node_id, "drain", None)
     except EngineError as error:
         if error.kind != "not_found":  # else the leader has removed the node meanwhile
             raise
-    return {**answer, "removed": False}
+    return {**DOWN, "removed": False}
 
 
 def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:

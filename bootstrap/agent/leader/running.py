@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator
 from typing import Callable, NamedTuple
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.machine import REPORT_INTERVAL, REPORT_PORT, UNLISTED, Containers
 from bootstrap.agent.reports.inbox import INBOX, read_from_resident
@@ -22,7 +21,7 @@ from bootstrap.agent.stacks.stopped import without_stop
 from bootstrap.agent.swarm.nodes import ask_leader
 from bootstrap.agent.swarm.services import Service, list_services
 from bootstrap.agent.swarm.specs import Spec, Template, template_of
-from bootstrap.agent.swarm.tasks import count_running, read_node_tasks
+from bootstrap.agent.swarm.tasks import count_running, query_tasks, read_node_tasks
 
 from .tokens import parse_stamp
 from .workload import facts_of
@@ -90,14 +89,19 @@ def find_running(
     return Running(why * (left > 0), is_unconfirmed=reported["age_s"] is None)
 
 
-def describe_down(context: Context, node_id: str) -> Emptied:
-    """The answer with which the command line can stop the tasks of a node that is down. Raises EngineError."""
+def read_grace_periods(context: Context) -> dict[str, int | None]:
+    """The seconds in which containers may stop, by the ID of their task or service. None is the engine's default."""
     engine = context.engine
-    services, tasks = ask_leader(context.clock, lambda: (list_services(engine), read_node_tasks(engine, node_id)))
-    periods = {task.id: _find_grace([task.template]) for task in tasks}
-    for service in services:
-        periods[service.id] = _find_grace([template_of(spec) for spec in (service.spec, service.previous_spec) if spec])
-    return {"unconfirmed": True, "down": True, "grace": periods}
+    services, tasks = ask_leader(context.clock, lambda: (list_services(engine), query_tasks(engine, "{}")))
+    periods = {
+        service.id: _find_grace([template_of(spec) for spec in (service.spec, service.previous_spec) if spec])
+        for service in services
+    }
+    for task in tasks:  # only those that differ, so that the answer stays small
+        period = _find_grace([task.template])
+        if task.service_id not in periods or period != periods[task.service_id]:
+            periods[task.id] = period
+    return periods
 
 
 def _find_grace(templates: list[Template]) -> int | None:

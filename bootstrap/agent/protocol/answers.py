@@ -59,11 +59,12 @@ class Emptied(TypedDict, total=False):
     interrupted: dict[str, str]  # by service: why its tasks could not be moved
     drained: bool
     unconfirmed: bool  # it is down or sends no reports, so containers whose tasks swarm has forgotten may still run
-    down: bool  # swarm cannot reach it, so its containers may still run
-    # If it is down: the seconds in which they may stop, by the ID of their task or service. None is the engine's default.
-    grace: dict[str, int | None]
+    down: bool  # swarm cannot reach it, or has removed it, so its containers may still run
     removed: bool  # false if it was gone already, or stays because it is `unconfirmed`
     emptied: bool  # it had no tasks left when it was removed, or was down
+
+
+DOWN: Emptied = {"unconfirmed": True, "down": True}
 
 
 class Interruption(TypedDict):

@@ -94,8 +94,8 @@ INHERIT: Verb[answers.Restored, dict[str, int | None]] = _RESTORE.variant("inher
 LEAVE: Verb[None, Done] = Verb("leave", "leave the swarm and stay out of it until `join` or the next boot",
     "commands.handlers:leave", _flag("--force"))
 STOP_TASKS: Verb[dict[str, int | None], Done] = Verb("stop-tasks",
-    "stop the tasks of this node while it is down; JSON on stdin",
-    "commands.stop_tasks:stop_tasks", STDIN, _TIMEOUT)  # `grace` of Emptied
+    "stop the tasks of this node while swarm cannot; JSON on stdin",
+    "commands.stop_tasks:stop_tasks", ("uid", {"metavar": "CLUSTER_UID"}), STDIN, _TIMEOUT)  # see GRACE_PERIODS
 STATUS: Verb[None, Report] = Verb("status", "print what this node knows about itself and the swarm",
     "commands.status:answer", _flag("--local"))
 
@@ -118,6 +118,8 @@ REPORTED_VOLUMES: Verb[None, dict[str, dict[str, str]]] = Verb("reported-volumes
     "commands.handlers:list_reported_volumes")
 REPORTED_TASKS: Verb[None, Containers] = Verb("reported-tasks",
     "print the running tasks that a node has reported", "leader.running:read_received", _NODE)
+GRACE_PERIODS: Verb[None, dict[str, int | None]] = Verb("grace-periods",
+    "print the seconds in which tasks may stop", "leader.running:read_grace_periods")
 SPREAD: Verb[requests.Spread, dict[str, list[answers.SpreadService]]] = Verb("spread",
     "spread the tasks of services over the nodes; JSON on stdin", "commands.moves:spread", STDIN, _TIMEOUT)  # services
 

@@ -36,7 +36,7 @@ from bootstrap.model.resource import Action, Change, Disruption, FieldChange, On
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent, run_upgrade
 from bootstrap.remote.runner import CommandFailed, Result, Runner
-from bootstrap.swarm.containers import SilentNode, call_drain, choose_agent, is_incomplete
+from bootstrap.swarm.containers import LastTasks, SilentNode, call_drain, is_incomplete
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.userdata import render_upgrade
 
@@ -354,16 +354,13 @@ class EngineUpgrade(OnlyUpdated):
         began = time.monotonic()
         if is_incomplete(answer := self._drain(timeout)):
             node = SilentNode(self.name, self.host.machine, self.session.provider)
-            node.complete_drain(answer, began, timeout, self.session.say, repairs=True)
+            LastTasks(node, self.session.ask(), timeout, self.session.say).end(answer, began, repairs=True)
             self._drain(timeout)  # another manager may have failed meanwhile
 
     def _drain(self, timeout: float) -> Emptied:
-        agent, arguments = (
-            choose_agent(self.session.ask(), self.id),
-            (self.id, "--upgrade", "--timeout", f"{timeout:g}"),
-        )
+        view, arguments = self.session.ask(), (self.id, "--upgrade", "--timeout", f"{timeout:g}")
         with self._advising_up():
-            answer = call_drain(agent, verbs.DRAIN, *arguments, if_silent=verbs.RETURN, timeout=timeout + AGENT_TIMEOUT)
+            answer = call_drain(view, verbs.DRAIN, *arguments, timeout=timeout + AGENT_TIMEOUT)
         report_interrupted(answer, self.name, self.session.say)
         return answer
 

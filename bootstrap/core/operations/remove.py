@@ -199,7 +199,11 @@ def _concerns(change: Change, hostname: str) -> bool:
 
 def only_deletions(plan: Plan) -> Plan:
     """The plan without creating anything: `up` does that."""
-    gone = (Change(Action.DELETE, change.old, change.old) for change in plan.changes if change.old is not None)
+    gone = (
+        Change(Action.DELETE, change.old, change.old, before_delete=change.before_delete)
+        for change in plan.changes
+        if change.old is not None
+    )
     return Plan(plan.cluster, tuple(gone))
 
 

@@ -179,6 +179,8 @@ class _Progress:
         place = f"apply.{change.resource.kind}.{verb}"
         reach(f"{place}.begin")
         if verb == "delete":
+            if change.before_delete:
+                change.before_delete()
             (change.old or change.resource).delete()
         elif verb == "update":
             change.resource.update(cast("Resource", change.old))  # an update always has an old resource

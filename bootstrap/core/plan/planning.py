@@ -43,6 +43,7 @@ from bootstrap.swarm.node import (
     leaving_machines,
     leaving_nodes,
     mark_lost_members,
+    with_last_tasks,
 )
 from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.settings import changed_options, changed_settings
@@ -122,6 +123,8 @@ def _plan_with_resources(
         outdated=[old for old in _outdated(cluster, provider, view, listed) if old.name not in listed.leaving],
         unknown=() if isinstance(view, View) else unknown_kinds(cluster, exists=bool(listed.existing)),
     )
+    if isinstance(view, View):
+        plan = with_last_tasks(cluster, provider, view, listed.leaving, say, plan=plan)
     refusals = (*features.refusals, *find_refusals(cluster, control, view, plan.changes))
     notes = (
         *mixed_engines(cluster, control, view, listed.desired, listed.instances),

@@ -1,13 +1,19 @@
 """A node that is down stops its own tasks."""
 
+import fcntl
 import json
 import threading
+import time
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from bootstrap.agent.commands.stop_tasks import UNKNOWN_GRACE, stop_tasks
+from bootstrap.agent.context import Paths, membership_lock
 from bootstrap.agent.engine.api import Engine, EngineError
+from bootstrap.agent.errors import Refused
+from bootstrap.agent.this_node import remember
 
 START, ENGINE_DEFAULT = 10_000, 120
 
@@ -27,7 +33,7 @@ class Node(Engine):
 
     def sleep(self, seconds):
         for thread in set(threading.enumerate()) - self.threads:
-            thread.join(5)
+            thread.join(0 if thread.name == "stay" else 5)
         self.time[0] += seconds
 
     def labelled(self, *_):
@@ -53,8 +59,46 @@ class Node(Engine):
         if name in self.errors:
             raise self.errors[name]
 
-    def stop(self, periods, timeout=900):
-        return stop_tasks(SimpleNamespace(engine=self, clock=self), periods, timeout)["stopped"]
+    def stop(self, periods, timeout=900, uid="ours"):
+        context = SimpleNamespace(engine=self, clock=self, paths=self.paths)
+        return stop_tasks(context, uid, periods, timeout)["stopped"]
+
+
+@pytest.fixture(autouse=True)
+def _member(tmp_path, monkeypatch):
+    monkeypatch.setattr(Node, "paths", Paths(str(tmp_path)), raising=False)
+    remember(Node, uid="ours")
+
+
+def test_the_tasks_of_another_swarm_keep_running():
+    node = Node(db=5)
+
+    with pytest.raises(Refused, match="another swarm"):
+        node.stop({}, uid="other")
+    assert node.signals == []
+
+
+def test_the_node_cannot_leave_while_its_tasks_stop():
+    node, seen = Node(db=0), []
+
+    def await_lock(seconds):
+        for _ in range(500):
+            with Path(node.paths.run, "lock").open() as file:
+                try:
+                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    seen.append("locked")
+                    break
+            time.sleep(0.01)
+        Node.sleep(node, seconds)
+
+    with membership_lock(node):  # an agent that hangs
+        assert Node(db=5).stop({})
+    for thread in set(threading.enumerate()) - node.threads:
+        thread.join(5)
+    node.sleep = await_lock
+
+    assert (node.stop({}), seen) == (True, ["locked"])
 
 
 def test_all_tasks_stop_at_once_with_their_own_grace_periods():

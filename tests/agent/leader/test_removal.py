@@ -259,7 +259,7 @@ def test_a_drain_does_not_wait_for_a_node_that_is_down(cluster: Cluster) -> None
 
     answer = removal.drain(cluster.leader.context, target, 5, if_silent="return")
 
-    assert answer == {"unconfirmed": True, "down": True, "grace": {"t1": None}}
+    assert answer == {"unconfirmed": True, "down": True}
 
 
 @pytest.mark.parametrize("instance", ["i-04", "i-02"])
@@ -268,7 +268,9 @@ def test_a_node_that_is_down_stays_drained_until_its_tasks_are_stopped(cluster, 
         return {"ContainerSpec": {"StopGracePeriod": seconds * 10**9}}
 
     swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, instance)
-    swarm.tasks.append({"ID": "t1", "NodeID": target, "Spec": template(40), "Status": {"State": "running"}})
+    swarm.tasks.append(
+        {"ID": "t1", "ServiceID": "s1", "NodeID": target, "Spec": template(40), "Status": {"State": "running"}}
+    )
     swarm.tasks.append({"ID": "t2", "NodeID": target, "Status": {"State": "running"}})
     spec, previous = ({"Name": "db", "TaskTemplate": template(seconds)} for seconds in (1, 90))
     swarm.services.append({"ID": "s1", "Spec": spec, "PreviousSpec": previous})
@@ -276,10 +278,19 @@ def test_a_node_that_is_down_stays_drained_until_its_tasks_are_stopped(cluster, 
 
     answer = removal.remove(cluster.leader.context, target, 5, if_silent="return")
 
-    assert (answer["removed"], answer["down"], answer["grace"]) == (False, True, {"t1": 40, "t2": None, "s1": 90})
+    assert answer == {"removed": False, "down": True, "unconfirmed": True}
+    assert running.read_grace_periods(cluster.leader.context) == {"t1": 40, "t2": None, "s1": 90}
     assert cluster.nodes()[instance]["Spec"]["Availability"] == "drain"
     assert removal.remove(cluster.leader.context, target, 5, if_silent="continue")["removed"]
     assert instance not in cluster.nodes()
+    assert removal.remove(cluster.leader.context, target, 5, if_silent="return") == answer
+
+
+def test_a_node_that_is_removed_during_its_drain_may_still_run_tasks(cluster, monkeypatch):
+    context, target = cluster.leader.context, node_id(cluster, "i-04")
+    monkeypatch.setattr(removal.nodes, "set_availability", lambda engine, *_: engine.delete("nodes", target, force="1"))
+
+    assert removal.drain(context, target, 5, if_silent="return") == {"unconfirmed": True, "down": True}
 
 
 def test_a_drain_continues_after_an_election(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,9 +11,9 @@ from bootstrap.remote.runner import Result
 from bootstrap.swarm import containers
 from tests.cli.commands.test_backup import speaker
 from tests.core.formed import formed
-from tests.fakes.provider import FakeRunner
+from tests.fakes.provider import FakeHost, FakeRunner
 
-NODE, STOPPING = "prod-web-1", "shop_queue \n"
+NODE, LAST, STOPPING = "prod-web-1", "prod-web-3", "shop_queue \n"
 LOST = BootstrapError("the connection was lost", code="unreachable")
 
 
@@ -136,15 +136,67 @@ def plan_without(session, hostname):
     return session.plan_up()
 
 
-def test_an_older_agent_removes_a_node_without_the_option(cluster, monkeypatch):
-    (session, world), usual = cluster, FakeRunner.run
+@pytest.fixture
+def left_at_deletion(monkeypatch):
+    usual, left = FakeHost.delete, {}
+
+    def delete(host):
+        left[host.name] = host.world.silent.get(host.name)
+        usual(host)
+
+    monkeypatch.setattr(FakeHost, "delete", delete)
+    return left
+
+
+@pytest.mark.parametrize("words", [["remove", LAST], ["replace", LAST], ["scale", "web=2"]])
+def test_a_machine_without_a_node_stops_its_tasks_before_it_is_deleted(cluster, left_at_deletion, words):
+    session, world = cluster
+    world.silent[LAST] = [STOPPING]
+    del world.nodes[LAST]
+
+    result = speaker(session)(words[0], "prod.yml", *words[1:], "--yes")
+
+    assert (result.exit_code, left_at_deletion[LAST]) == (0, [""]), result.stderr
+
+
+@pytest.mark.parametrize(("refused", "code"), [("stop-tasks", 0), ("grace-periods", 1)])
+def test_only_its_own_failure_lets_a_machine_with_tasks_be_deleted(cluster, refused, code):
+    session, world = cluster
+    world.silent[NODE], world.refuse = [STOPPING], refused
+    del world.nodes[NODE]
+
+    result = speaker(session)("remove", "prod.yml", NODE, "--yes")
+
+    assert (result.exit_code, NODE in world.machines) == (code, bool(code)), result.stderr
+    assert ("removed all the same" in result.stderr) == (not code)
+
+
+def test_a_former_node_does_not_stop_the_tasks_of_its_machine(cluster):
+    session, world = cluster
+    world.nodes["former"] = {**world.nodes[NODE], "id": "n-former", "state": "down"}
+    world.silent |= {NODE: [STOPPING], "former": [""]}
+
+    session.drain("n-former", 900)
+    nodes = (change.resource for change in plan_without(session, NODE).changes if change.resource.kind == "node")
+    next(node for node in nodes if node.id == "n-former").delete()
+
+    assert (world.silent[NODE], "former" in world.nodes) == ([STOPPING], False)
+
+
+@pytest.mark.parametrize("words", [["drain"], ["remove", "--yes"]])
+def test_the_success_of_an_older_agent_is_checked_on_the_machine(cluster, monkeypatch, words):
+    (session, world), usual, status = cluster, FakeRunner.run, cluster[1].status
+    world.silent[NODE] = [STOPPING]
 
     def run(runner, argv, **options):
         return Result(EXIT_USAGE) if "--if-silent" in argv else usual(runner, argv, **options)
 
     monkeypatch.setattr(FakeRunner, "run", run)
-    assert speaker(session)("remove", "prod.yml", NODE, "--yes").exit_code == 0
-    assert NODE not in world.nodes
+    monkeypatch.setattr(FakeRunner, "_describe_drained", lambda *_: {})
+    monkeypatch.setattr(world, "status", lambda name: {**status(name), "agent": "0.1.0+0"})
+    result = speaker(session)(words[0], "prod.yml", NODE, *words[1:])
+
+    assert (result.exit_code, world.silent[NODE], NODE in world.nodes) == (0, [""], words == ["drain"]), result.stderr
 
 
 @pytest.mark.parametrize(("output", "volume", "reason"), [

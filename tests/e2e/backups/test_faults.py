@@ -390,6 +390,19 @@ def test_commands_stop_the_tasks_of_a_node_that_is_down(create):
     assert output_of(cluster.node, "systemctl is-active docker.service; true").strip() == "inactive"
 
 
+def test_a_machine_whose_node_is_removed_stops_its_tasks_before_it_is_deleted(create):
+    cluster = create("bk-gone", {"notes_files": {"every": "off"}})
+    face, node = cluster.face, cluster.node.hostname
+    cluster.create_late(seconds=45)
+    output_of(cluster.node, "iptables -I OUTPUT -p tcp -m multiport --dports 2377,2378 -j DROP")
+    face.ssh(face.leader(), "docker", "node", "rm", "--force", node)
+
+    face.json("replace", node, "--yes")
+
+    eventually("started services", lambda: cluster.running() == ALL)
+    assert cluster.in_volume("notes_files", "ls") == "late"
+
+
 def test_no_service_runs_on_half_of_its_data(create):
     cluster = create("bk-half", {"notes_db": {**COMMANDS, "every": "off"}})
     face = cluster.face
