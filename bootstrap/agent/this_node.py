@@ -128,7 +128,7 @@ def observe(context: Context) -> Local:
     cluster = swarm.get("Cluster") or {}
     known = recall(context)
     root = (cluster.get("TLSInfo") or {}).get("TrustRoot") or ""
-    root += read_file(os.path.join(context.swarm_dir, "certificates", "swarm-root-ca.crt"))
+    root += _read_root(context)
     return Local(
         state=swarm.get("LocalNodeState") or "inactive",
         node_id=swarm.get("NodeID") or "",
@@ -176,6 +176,21 @@ def is_ours(control: Control, local: Local) -> bool:
 def remembers(control: Control, local: Local) -> bool:
     """True if this machine was a full member of the published swarm with its current identity."""
     return local.was_member and local.joined == (control["uid"], control["swarm_id"])
+
+
+def has_joined_other(context: Context) -> bool:
+    """Whether an operator has moved this host on ssh to another swarm. A new node ID alone, or a new CA, does not show that."""
+    if context.metadata.rejoins:
+        return False
+    trusted = ca_digests(_read_root(context))
+    if not trusted or context.store.read_as_worker()[0]["ca_digest"] in (None, "", *trusted):
+        return False  # without asking the engine, which answers late if it has no quorum
+    local = observe(context)
+    return bool(local.joined_as) and not local.was_member
+
+
+def _read_root(context: Context) -> str:
+    return read_file(os.path.join(context.swarm_dir, "certificates", "swarm-root-ca.crt"))
 
 
 def read_task_stamp(context: Context) -> int:

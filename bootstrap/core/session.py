@@ -51,7 +51,7 @@ from bootstrap.providers.base import (
 )
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
-from bootstrap.swarm.containers import LastTasks, call_drain, find_silent, is_incomplete, owns_tasks
+from bootstrap.swarm.containers import LastTasks, call_drain, find_present, find_silent, is_incomplete
 from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
@@ -298,7 +298,9 @@ class Session:
         view = self.ask()
         answer = call_drain(view, verbs.DRAIN, *arguments, timeout=timeout + ANSWER_MARGIN)
         report_interrupted(answer, node_id, self.say)
-        if is_incomplete(answer) and all(owns_tasks(view, node) for node in view.nodes if node["id"] == node_id):
+        present = (find_present(view, node) for node in view.nodes if node["id"] == node_id)
+        has_rejoined = any(node["id"] != node_id and node["state"] != "down" for node in present)
+        if is_incomplete(answer) and not has_rejoined:
             LastTasks(find_silent(self.provider, view.nodes)[node_id], view, timeout, self.say).end(answer, began)
 
     def activate(self, node_id: str) -> None:

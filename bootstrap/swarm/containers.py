@@ -199,10 +199,10 @@ def call_drain(
     return {**answer, **DOWN} if is_doubtful else answer
 
 
-def owns_tasks(view: View, node: NodeReport) -> bool:
-    """Whether the tasks on its machine are this node's. A machine that has joined again also has former nodes."""
+def find_present(view: View, node: NodeReport) -> NodeReport:
+    """The node that the tasks on this one's machine belong to. A machine that has joined again also has former nodes."""
     same = (other for other in view.nodes if node["instance"] and other["instance"] == node["instance"])
-    return max(same, key=lambda other: other["state"] != "down", default=node)["id"] == node["id"]
+    return max(same, key=lambda other: other["state"] != "down", default=node)
 
 
 def find_silent(provider: Provider, nodes: Iterable[NodeReport]) -> dict[str, SilentNode]:

@@ -19,7 +19,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import OnlyDeleted, Plan, Resource
 from bootstrap.providers.base import Instance, Provider
-from bootstrap.swarm.containers import LastTasks, SilentNode, call_drain, is_incomplete, owns_tasks
+from bootstrap.swarm.containers import LastTasks, SilentNode, call_drain, find_present, is_incomplete
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.view import View
 
@@ -164,7 +164,7 @@ def leaving_nodes(
             margin=_margin(view),
             view=view,
             say=say,
-            last=last if owns_tasks(view, node) else None,
+            last=last if find_present(view, node)["id"] == node["id"] else None,
             is_active=node["availability"] == "active",
             depends=(machine.host.key, *machine.host.after, *behind, *chain),
         )

@@ -160,7 +160,17 @@ class FakeEngine(FakeManager):
             for one in tasks
             if one.get("Slot") and one["Status"]["State"] == "running"
         )
-        return [{"Labels": {"com.docker.swarm.task.name": name}} for name in names]
+        return [{"Id": name, "Labels": {"com.docker.swarm.task.name": name}} for name in names]
+
+    def _container(self, _name, **_):
+        return {"Config": {"StopSignal": "SIGINT"}}
+
+    def _kill(self, name, query, **_):
+        self.world.log.append((query["signal"], name))
+
+    def read(self, path, **_):
+        assert path == "/events"
+        return b""
 
     def _leave(self, **_: Any) -> Any:
         if self.state == "inactive":
@@ -261,6 +271,8 @@ _ROUTES = (
     (r"GET /services/(\w+)", "service"),
     (r"POST /services/(\w+)/update", "service_update"),
     (r"GET /containers/json", "containers"),
+    (r"GET /containers/(.+)/json", "container"),
+    (r"POST /containers/(.+)/kill", "kill"),
     (r"GET /(configs|services|networks|secrets)", "labelled"),
     (r"POST /(configs|secrets)/create", "content_create"),
     (r"POST /(configs|secrets)/(\w+)/update", "content_update"),

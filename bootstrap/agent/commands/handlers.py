@@ -78,11 +78,13 @@ def restore(context: Context, request: requests.Restore) -> answers.Restored:
 def leave(context: Context, force: bool) -> answers.Done:
     from bootstrap.agent.leader import removal
     from bootstrap.agent.member import hooks
-    from bootstrap.agent.this_node import observe, recall, set_left
+    from bootstrap.agent.this_node import has_joined_other, observe, recall, set_left
 
     with membership_lock(context):
         if not context.metadata.rejoins and not {"uid", "epoch"} & recall(context).keys():
             return {"left": False}  # a host on ssh that never was in the cluster's swarm, but can be in another one
+        if has_joined_other(context):
+            return {"left": False}
         if not force and observe(context).control_available:  # without a quorum, the engine answers late
             fix = "demote it with `remove` on another manager, or use --force, which loses its raft seat"
             raise AgentError("this node is a manager", fix=fix, code="is_manager")

@@ -169,7 +169,7 @@ class Engine:
     def leave(self) -> None:
         """Leave the swarm, if this node is in one.
 
-        The engine first stops its tasks and removes their containers, so the deadline depends on their number.
+        The engine kills and removes the containers of its tasks, so the deadline depends on their number.
         """
         usual, containers = self.deadline, self.labelled("containers/json", "com.docker.swarm.node.id")
         self.deadline = usual + CONTAINER_TIMEOUT * len(containers)

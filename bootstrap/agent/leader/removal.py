@@ -89,9 +89,11 @@ def remove(context: Context, node_id: str, timeout: float, if_silent: str = ESTI
     watch = Watch(context, control)
     all_nodes = watch.sample()
     node = nodes.find(all_nodes, node_id)
+    if node is None and if_silent == RETURN:  # it leaves when its removal is published, so its tasks stop first
+        return {**DOWN, "removed": False}
     if node is None:
         rules.swap(context.store, lambda stored: rules.forget(stored, node_id), node_id)
-        return {**DOWN, "removed": False} if if_silent == RETURN else {"removed": False, "emptied": True}
+        return {"removed": False, "emptied": True}
     machines = list_machines(context.metadata, named_instances(control, all_nodes))
     proven = proven_gone(control, identify(control, all_nodes, machines), machines)
     try:

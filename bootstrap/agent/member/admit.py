@@ -115,4 +115,10 @@ def _refused(turn: Turn, store: SwarmStore) -> Admitted:
 
 def _is_foreign(context: Context, step: Step) -> bool:
     """Whether the engine is in a swarm that this cluster never had: bootstrap does not leave it without being asked."""
-    return step.action == FOREIGN or (step.action == WIPE and not this_node.recall(context).get("uid"))
+    if step.action != WIPE:
+        return step.action == FOREIGN
+    if not this_node.recall(context).get("uid"):
+        return True
+    return (
+        this_node.has_joined_other(context) and this_node.observe(context).control_available
+    )  # it has that swarm's data

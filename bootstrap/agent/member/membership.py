@@ -20,6 +20,7 @@ from .watchdog import Watchdog, longest_unchecked
 
 if TYPE_CHECKING:
     from .recent_state import RecentState
+    from .stop_tasks import StopBeforeLeaving
 
 _POLL_INTERVAL = 1.0  # seconds between two turns of a node that waits
 _STORE_POLL_INTERVAL = 0.2  # seconds between two reads of a store on this machine; a change ends the wait
@@ -69,6 +70,7 @@ class Membership:
         self._pending_since: float | None = None
         self._hooked = False
         self._leave_hangs = False  # the last attempt to leave timed out
+        self._stop: StopBeforeLeaving | None = None
         self._watchdog = Watchdog(context)
         self._waiting_since = context.clock.now()
         self._logged: tuple[str, ...] = ()  # the last texts: a failing step logs its name and its error alternately
@@ -113,6 +115,7 @@ class Membership:
         if step.action not in (steps.PENDING, steps.SEARCH):
             self._pending_since = None
             if step.action != steps.WIPE:
+                self._stop = None
                 self._end_silence()
         if observed.local.state != "active":  # it may have been removed from the swarm
             this_node.unset_joined(self._context)
@@ -249,9 +252,16 @@ class Membership:
             self._leave()
 
     def _leave(self) -> None:
-        """A `swarm init` that hangs holds a lock that leaving needs. The engine still reports its state, but needs a restart."""
+        """Leave the swarm, or in a later turn if tasks are still stopping.
+
+        A `swarm init` that hangs holds a lock that leaving needs. The engine still reports its state, but needs a restart.
+        """
+        from .stop_tasks import StopBeforeLeaving  # most nodes never leave
+
         try:
-            self._context.engine.leave()
+            self._stop = self._stop or StopBeforeLeaving(self._context)
+            if self._stop.is_over():
+                self._context.engine.leave()
         except EngineError as error:
             self._leave_hangs = error.kind == "down"
             raise

@@ -95,7 +95,7 @@ LEAVE: Verb[None, Done] = Verb("leave", "leave the swarm and stay out of it unti
     "commands.handlers:leave", _flag("--force"))
 STOP_TASKS: Verb[dict[str, int | None], Done] = Verb("stop-tasks",
     "stop the tasks of this node while swarm cannot; JSON on stdin",
-    "commands.stop_tasks:stop_tasks", ("uid", {"metavar": "CLUSTER_UID"}), STDIN, _TIMEOUT)  # see GRACE_PERIODS
+    "member.stop_tasks:stop_tasks", ("uid", {"metavar": "CLUSTER_UID"}), STDIN, _TIMEOUT)  # see GRACE_PERIODS
 STATUS: Verb[None, Report] = Verb("status", "print what this node knows about itself and the swarm",
     "commands.status:answer", _flag("--local"))
 

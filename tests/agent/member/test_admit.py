@@ -14,6 +14,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.member.admit import FOREIGN, REFUSED, admit, create_swarm, invitation
 from bootstrap.agent.member.steps import DONE, LOSE_SEAT, TAKE_SEAT
+from bootstrap.agent.member.stop_tasks import stop_tasks
 from bootstrap.agent.metadata import InventoryMetadata, Machine
 from bootstrap.agent.protocol.control import FORMED
 from bootstrap.agent.store import NO_GENERATION
@@ -283,6 +284,23 @@ def test_a_manager_that_hangs_is_not_restarted_if_the_quorum_needs_it(cluster: B
         cluster.first.agent.tick()
         cluster.clock.sleep(10)
     assert restarts
+
+
+def test_a_host_that_was_moved_to_another_swarm_stays_there(cluster):
+    moved = cluster.hosts["i-04"]
+    moved.engine.leave()
+    moved.engine.request("POST", "/swarm/init", {"Availability": "active", "Spec": {}, **POOL})
+
+    with pytest.raises(AgentError, match="another swarm"):
+        stop_tasks(moved.context, moved.store.read_as_worker()[0]["uid"], {}, 60)
+    assert admit(moved.context, invitation(cluster.first.context, "worker"))["step"] == FOREIGN
+    assert (leave(moved.context, force=True), moved.engine.state) == ({"left": False}, "active")
+
+
+def test_a_host_leaves_after_a_rotation_of_the_ca(cluster):
+    cluster.world.renew_ca(cluster.first.engine.home)
+
+    assert leave(cluster.hosts["i-04"].context, force=True) == {"left": True}
 
 
 def test_a_host_removed_by_hand_can_be_invited_again(cluster: BareHosts) -> None:

@@ -148,6 +148,21 @@ def test_a_node_removed_by_hand_joins_again(cluster: Cluster) -> None:
     assert before in cluster.control["removed"]
 
 
+@pytest.mark.parametrize(("state", "seconds"), [("shutdown", 5), ("running", 40)])
+def test_a_removed_node_gives_its_tasks_a_minute_before_it_leaves(cluster, state, seconds):
+    engine = cluster.hosts[WORKER].engine
+    task = {"ID": "t1", "ServiceID": "db", "Slot": 1, "NodeID": engine.node_id, "Status": {"State": "running"}}
+    cluster.leader.engine.delete("nodes", engine.node_id, force="1")
+    engine.home.tasks.append(task)
+
+    cluster.run(50)
+    assert ("leave", WORKER) not in cluster.world.log
+    task["Status"]["State"] = state
+    cluster.run(seconds)
+
+    assert (cluster.world.log.count(("SIGINT", "db.1.t1")), ("leave", WORKER) in cluster.world.log) == (1, True)
+
+
 @pytest.mark.parametrize("removed", [True, False])
 def test_a_worker_that_was_removed_while_it_was_off_leaves(cluster: Cluster, removed: bool) -> None:
     """On ssh, it cannot read the control object. Without the managers' answers, it waits for them."""

@@ -390,13 +390,17 @@ def test_commands_stop_the_tasks_of_a_node_that_is_down(create):
     assert output_of(cluster.node, "systemctl is-active docker.service; true").strip() == "inactive"
 
 
-def test_a_machine_whose_node_is_removed_stops_its_tasks_before_it_is_deleted(create):
+def test_a_machine_whose_node_is_removed_stops_its_tasks_before_it_rejoins_or_is_deleted(create):
     cluster = create("bk-gone", {"notes_files": {"every": "off"}})
     face, node = cluster.face, cluster.node.hostname
-    cluster.create_late(seconds=45)
+    cluster.create_late(seconds=20)
+    face.ssh(face.leader(), "sh", "-c", f"docker node rm --force {node} && docker service rm late")
+    eventually("the new node", lambda: node in {one["hostname"] for one in face.status()["nodes"]}, 180)
+    assert cluster.in_volume("notes_files", "ls; rm -f late") == "late"
+
+    cluster.create_late(seconds=100)  # longer than the node waits by itself
     output_of(cluster.node, "iptables -I OUTPUT -p tcp -m multiport --dports 2377,2378 -j DROP")
     face.ssh(face.leader(), "docker", "node", "rm", "--force", node)
-
     face.json("replace", node, "--yes")
 
     eventually("started services", lambda: cluster.running() == ALL)

@@ -1,4 +1,4 @@
-"""Stop the tasks of this node while swarm cannot, because it is down or removed: `stop-tasks`."""
+"""Stop the tasks of this node while swarm cannot, because it is down or removed: for `stop-tasks`, and before it leaves."""
 
 from __future__ import annotations
 
@@ -11,12 +11,13 @@ from collections.abc import Iterator, Mapping
 
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.errors import Refused
+from bootstrap.agent.errors import Refused, log
 from bootstrap.agent.protocol.answers import Done
 from bootstrap.agent.protocol.names import TASK_LABEL
-from bootstrap.agent.this_node import recall
+from bootstrap.agent.this_node import has_joined_other, recall
 
 UNKNOWN_GRACE = 300  # seconds for a task whose service the managers have forgotten too
+LEAVE_GRACE = 60  # seconds for the tasks of a node that leaves by itself; it cannot join again meanwhile
 _SERVICE_ID = "com.docker.swarm.service.id"  # label of containers
 _POLL_INTERVAL = 0.5  # seconds
 
@@ -26,7 +27,7 @@ def stop_tasks(context: Context, uid: str, periods: Mapping[str, int | None], ti
 
     `periods`: see `read_grace_periods`. A container does not know its own grace period.
     """
-    if recall(context).get("uid") != uid:  # a host on ssh may never have joined, or serve another swarm by now
+    if recall(context).get("uid") != uid or has_joined_other(context):
         raise Refused("its containers belong to another swarm, so they keep running", code="foreign")
     with _staying(context):
         return _stop_all(context, periods, timeout)
@@ -69,6 +70,43 @@ def _stop_all(context: Context, periods: Mapping[str, int | None], timeout: floa
     return {"stopped": not left}
 
 
+class StopBeforeLeaving:
+    """Signals the tasks of a node that is about to leave, since the engine would kill them at once.
+
+    It neither waits nor kills, so that `stop-tasks` can take over with the real grace periods. Raises EngineError.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._end = context, context.clock.now() + LEAVE_GRACE
+        self._containers, signalled = self._list_running(), {}
+        with contextlib.suppress(EngineError):  # a container that hangs must not keep the node out of the swarm
+            signalled = _read_signals(context) if self._containers else {}
+        for container in self._containers:
+            if container not in signalled or context.clock.wall() >= signalled[container] + UNKNOWN_GRACE:
+                self._send_signal(container)
+
+    def is_over(self) -> bool:
+        left = self._containers and self._containers & self._list_running()
+        if left and self._context.clock.now() >= self._end:
+            log(f"{len(left)} containers have not ended within {LEAVE_GRACE} s, so leaving the swarm kills them")
+            return True
+        return not left
+
+    def _list_running(self) -> set[str]:
+        return {container["Id"] for container in self._context.engine.labelled("containers/json", TASK_LABEL)}
+
+    def _send_signal(self, container: str) -> None:
+        engine = self._context.engine
+        try:
+            engine.request("POST", f"/containers/{container}/kill", signal=_read_stop_signal(engine, container))
+        except EngineError as error:  # it has ended, or it hangs
+            log(f"cannot stop the container {container[:12]}: {error.what}")
+
+
+def _read_stop_signal(engine: Engine, container: str) -> str:
+    return engine.request("GET", f"/containers/{container}/json")["Config"].get("StopSignal") or "TERM"
+
+
 def _read_signals(context: Context) -> dict[str, int]:
     """When each container last got its stop signal, by ID. The engine keeps its last 256 events."""
     filters = json.dumps({"type": ["container"], "event": ["kill"]})
@@ -80,7 +118,7 @@ def _read_signals(context: Context) -> dict[str, int]:
 def _may_stop(engine: Engine, container: str, number: str) -> bool:
     """Whether this can be the container's stop signal. The engine also records others, such as one for a reload."""
     try:
-        name = engine.request("GET", f"/containers/{container}/json")["Config"].get("StopSignal") or "TERM"
+        name = _read_stop_signal(engine, container)
     except EngineError as error:
         if error.kind != "not_found":
             raise

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from bootstrap.agent.commands.stop_tasks import UNKNOWN_GRACE, stop_tasks
 from bootstrap.agent.context import Paths, membership_lock
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import Refused
+from bootstrap.agent.member.stop_tasks import UNKNOWN_GRACE, StopBeforeLeaving, stop_tasks
 from bootstrap.agent.this_node import remember
 
 START, ENGINE_DEFAULT = 10_000, 120
@@ -48,9 +48,12 @@ class Node(Engine):
         actors = (({"ID": name, "Attributes": {"signal": "15"}}, at) for name, at in self.signals)
         return "\n".join(json.dumps({"Actor": actor, "time": START + at}) for actor, at in actors).encode()
 
-    def request(self, method, path, t=None):
+    def request(self, method, path, t=None, signal=None):
         if method == "GET":
             return {"Config": self.config}
+        if signal:
+            assert signal == self.config.get("StopSignal", "TERM")
+            return self._stop(path.split("/")[2], float("inf"))
         return self._stop(path.split("/")[2], ENGINE_DEFAULT if t is None else t)
 
     def _stop(self, name, t):
@@ -60,7 +63,7 @@ class Node(Engine):
             raise self.errors[name]
 
     def stop(self, periods, timeout=900, uid="ours"):
-        context = SimpleNamespace(engine=self, clock=self, paths=self.paths)
+        context = SimpleNamespace(engine=self, clock=self, paths=self.paths, metadata=SimpleNamespace(rejoins=True))
         return stop_tasks(context, uid, periods, timeout)["stopped"]
 
 
@@ -99,6 +102,17 @@ def test_the_node_cannot_leave_while_its_tasks_stop():
     node.sleep = await_lock
 
     assert (node.stop({}), seen) == (True, ["locked"])
+
+
+def test_a_command_continues_the_stop_of_a_node_that_wants_to_leave():
+    node = Node(db=100, broken=0)
+    node.errors["broken"] = EngineError("cannot kill container", status=500)
+
+    for _ in ("the resident agent", "an invitation"):
+        assert not StopBeforeLeaving(SimpleNamespace(engine=node, clock=node)).is_over()
+
+    assert node.stop({"task-db": 120})
+    assert (sorted(node.signals), node.ends["db"]) == ([("broken", 0), ("db", 0)], START + 100)
 
 
 def test_all_tasks_stop_at_once_with_their_own_grace_periods():
