@@ -71,6 +71,15 @@ class Node(Engine):
 def _member(tmp_path, monkeypatch):
     monkeypatch.setattr(Node, "paths", Paths(str(tmp_path)), raising=False)
     remember(Node, uid="ours")
+    yield
+    await_release()
+
+
+def await_release():
+    """With this clock, a stop can end before its thread has taken the lock."""
+    for thread in threading.enumerate():
+        if thread.name == "stay":
+            thread.join(5)
 
 
 def test_the_tasks_of_another_swarm_keep_running():
@@ -81,6 +90,7 @@ def test_the_tasks_of_another_swarm_keep_running():
     assert node.signals == []
 
 
+@pytest.mark.process
 def test_the_node_cannot_leave_while_its_tasks_stop():
     node, seen = Node(db=0), []
 
@@ -97,8 +107,7 @@ def test_the_node_cannot_leave_while_its_tasks_stop():
 
     with membership_lock(node):  # an agent that hangs
         assert Node(db=5).stop({})
-    for thread in set(threading.enumerate()) - node.threads:
-        thread.join(5)
+    await_release()
     node.sleep = await_lock
 
     assert (node.stop({}), seen) == (True, ["locked"])
