@@ -302,6 +302,10 @@ class Session:
         has_rejoined = any(node["id"] != node_id and node["state"] != "down" for node in present)
         if is_incomplete(answer) and not has_rejoined:
             LastTasks(find_silent(self.provider, view.nodes)[node_id], view, timeout, self.say).end(answer, began)
+        if answer.get("drained") is False:
+            what = "the node was removed during the drain, so its machine gets new tasks when it joins again"
+            fix = "run the same command again when `bootstrap status FILE` shows the new node"
+            raise BootstrapError(what, where=node_id, fix=fix, code="not_ready")
 
     def activate(self, node_id: str) -> None:
         """End a drain by hand. The leader then sets the availability of the node's pool."""

@@ -135,16 +135,14 @@ class ServiceChange:
 
 @dataclass(frozen=True)
 class Change:
-    """The change of one resource. `old` is the existing one."""
+    """The change of one resource. `old` is the existing one, which stays if `before_delete` raises."""
 
     action: Action
     resource: Resource
     old: Resource | None = None
     fields: tuple[FieldChange, ...] = ()
     services: tuple[ServiceChange, ...] | None = None  # of a stack, if they are known
-    before_delete: Callable[[], object] | None = field(
-        default=None, compare=False, repr=False
-    )  # may raise to keep `old`
+    before_delete: Callable[[], object] | None = field(default=None, compare=False, repr=False)
 
     @property
     def disruption(self) -> Disruption:

@@ -160,7 +160,7 @@ def leaving_nodes(
             id=node["id"],
             pool=pool,
             host=machine.host.name,
-            drain=(cluster.pool(pool) or cluster.managers).timeouts.drain,
+            drain=_drain_timeout(cluster, pool),
             margin=_margin(view),
             view=view,
             say=say,
@@ -194,8 +194,13 @@ def with_last_tasks(
 def _find_last_tasks(
     cluster: Cluster, provider: Provider, view: View, machine: Leaving, say: Callable[[str], None]
 ) -> LastTasks:
-    pool = cluster.pool(machine.instance.pool if machine.instance else "") or cluster.managers
-    return LastTasks(SilentNode(machine.host.name, machine.instance, provider), view, pool.timeouts.drain, say)
+    timeout = _drain_timeout(cluster, machine.instance.pool if machine.instance else "")
+    return LastTasks(SilentNode(machine.host.name, machine.instance, provider), view, timeout, say)
+
+
+def _drain_timeout(cluster: Cluster, pool: str) -> int:
+    """Return the seconds of `timeouts.drain`. A pool that the inventory no longer has uses those of the managers."""
+    return (cluster.pool(pool) or cluster.managers).timeouts.drain
 
 
 def _turn(view: View, node: NodeReport, machine: Leaving) -> tuple[Any, ...]:
@@ -205,7 +210,7 @@ def _turn(view: View, node: NodeReport, machine: Leaving) -> tuple[Any, ...]:
 
 def single_node(cluster: Cluster, view: View, node: NodeReport, say: Callable[[str], None]) -> Node:
     """Return a node whose machine does not exist any more or does not belong to the cluster."""
-    drain = (cluster.pool(node["labels"].get(LABEL_POOL, "")) or cluster.managers).timeouts.drain
+    drain = _drain_timeout(cluster, node["labels"].get(LABEL_POOL, ""))
     settings: dict[str, Any] = {"drain": drain, "margin": _margin(view), "view": view, "say": say}
     return Node(node["hostname"] or node["id"], node["role"], id=node["id"], pool="", **settings)
 

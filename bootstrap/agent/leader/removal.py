@@ -38,7 +38,8 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if
     """
     end = context.clock.now() + timeout
     answer = emptying.empty(context, node_id, timeout, "the node is drained" if hold else "the node is removed")
-    nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
+    if not _set_drained(context, node_id, if_silent, hold=hold):
+        return {**answer, **DOWN, "drained": False}
     drained = context.clock.now()
     while True:
         left = _find_left(context, node_id, drained, estimates=if_silent == ESTIMATE)
@@ -51,6 +52,17 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if
             what = f"after {timeout:g} s, {left.why}"
             raise AgentError(what, where=node_id, fix=fix, code="drain_timeout")
         context.clock.sleep(1)
+
+
+def _set_drained(context: Context, node_id: str, if_silent: str, *, hold: bool = False) -> bool:
+    """Returns False if the leader has removed the node, and the caller will stop the tasks on its machine."""
+    try:
+        nodes.set_availability(context.engine, node_id, "drain", True if hold else None)
+    except EngineError as error:
+        if error.kind != "not_found" or if_silent != RETURN:
+            raise
+        return False
+    return True
 
 
 def _find_left(context: Context, node_id: str, drained: float, *, estimates: bool) -> Running:
@@ -111,7 +123,8 @@ def _remove_guarded(
 ) -> Emptied:
     # Swarm has given up its tasks, so they may stop before the guard's wait, in which the leader can remove the node.
     if node.state not in workload.PRESENT and if_silent == RETURN:
-        return _drain_down(context, node.id)
+        _set_drained(context, node.id, if_silent)  # so that it gets no tasks if it returns before its removal
+        return {**DOWN, "removed": False}
     if node.member:
         _wait_for_guard(context, watch, watch.control, node.id, proven)
     answer = _empty(context, node.id, timeout, if_silent) if node.state in workload.PRESENT else {"emptied": True}
@@ -124,16 +137,6 @@ def _remove_guarded(
         context, node, own_id, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True
     )
     return answer
-
-
-def _drain_down(context: Context, node_id: str) -> Emptied:
-    """Drain a node that is down, so that it gets no tasks if it returns before its removal."""
-    try:
-        nodes.set_availability(context.engine, node_id, "drain", None)
-    except EngineError as error:
-        if error.kind != "not_found":  # else the leader has removed the node meanwhile
-            raise
-    return {**DOWN, "removed": False}
 
 
 def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:

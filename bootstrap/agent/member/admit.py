@@ -119,6 +119,5 @@ def _is_foreign(context: Context, step: Step) -> bool:
         return step.action == FOREIGN
     if not this_node.recall(context).get("uid"):
         return True
-    return (
-        this_node.has_joined_other(context) and this_node.observe(context).control_available
-    )  # it has that swarm's data
+    # Only a manager has the other swarm's data.
+    return this_node.has_joined_other(context) and this_node.observe(context).control_available

@@ -57,7 +57,7 @@ class Emptied(TypedDict, total=False):
     """What has become of a node and its tasks."""
 
     interrupted: dict[str, str]  # by service: why its tasks could not be moved
-    drained: bool
+    drained: bool  # false if it was removed before that
     unconfirmed: bool  # it is down or sends no reports, so containers whose tasks swarm has forgotten may still run
     down: bool  # swarm cannot reach it, or has removed it, so its containers may still run
     removed: bool  # false if it was gone already, or stays because it is `unconfirmed`

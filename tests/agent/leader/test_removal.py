@@ -293,6 +293,15 @@ def test_a_node_that_is_removed_during_its_drain_may_still_run_tasks(cluster, mo
     assert removal.drain(context, target, 5, if_silent="return") == {"unconfirmed": True, "down": True}
 
 
+def test_a_node_that_is_removed_before_its_drain_is_left_to_a_caller_that_stops_its_tasks(cluster):
+    context, target = cluster.leader.context, node_id(cluster, "i-04")
+    context.engine.delete("nodes", target, force="1")
+
+    assert removal.drain(context, target, 5, if_silent="return") == {**removal.DOWN, "drained": False}
+    with pytest.raises(EngineError, match="not found"):
+        removal.drain(context, target, 5)
+
+
 def test_a_drain_continues_after_an_election(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     count, asked = running.read_node_tasks, list[str]()
 

@@ -92,6 +92,16 @@ def test_drain_fails_if_a_task_of_a_node_that_is_down_needs_more_than_its_timeou
     assert (result.exit_code, "a container of shop_queue still runs" in result.stderr) == (1, True), result.stderr
 
 
+def test_drain_stops_the_tasks_of_a_node_that_is_removed_meanwhile_but_fails(cluster, monkeypatch):
+    session, world = cluster
+    world.silent[NODE] = [STOPPING]
+    monkeypatch.setattr("bootstrap.core.session.call_drain", lambda *_, **__: {**containers.DOWN, "drained": False})
+
+    result = speaker(session)("drain", "prod.yml", NODE)
+
+    assert (result.exit_code, "gets new tasks" in result.stderr, world.silent[NODE]) == (1, True, [""]), result.stderr
+
+
 @pytest.mark.parametrize(("losses", "code"), [(2, 0), (99, 1)])
 def test_a_long_stop_is_repeated_after_a_lost_connection(cluster, monkeypatch, losses, code):
     (session, world), usual, errors = cluster, FakeRunner._stop_tasks, [LOST] * losses
@@ -157,6 +167,17 @@ def test_a_machine_without_a_node_stops_its_tasks_before_it_is_deleted(cluster, 
     result = speaker(session)(words[0], "prod.yml", *words[1:], "--yes")
 
     assert (result.exit_code, left_at_deletion[LAST]) == (0, [""]), result.stderr
+
+
+def test_up_stops_the_tasks_of_a_machine_whose_removal_was_interrupted(cluster, left_at_deletion):
+    session, world = cluster
+    world.silent[LAST] = [STOPPING]
+    world.leaving.add(LAST)
+    del world.nodes[LAST]
+
+    list(session.apply(session.plan_up()))
+
+    assert left_at_deletion == {LAST: [""]}
 
 
 @pytest.mark.parametrize(("refused", "code"), [("stop-tasks", 0), ("grace-periods", 1)])
