@@ -6,7 +6,7 @@ import pytest
 
 from tests.e2e.face import Face
 from tests.e2e.manual import inventory, quick_start, typed
-from tests.test_readme import ROOT
+from tests.test_readme import ROOT, SUDO
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
@@ -19,6 +19,7 @@ def test_a_table_and_a_cluster_come_back(outside, tmp_path):
         (tmp_path / name).chmod(0o755)
     block = block.replace("provider: local", f"provider: local\ndocker: {json.dumps({'daemon': outside.daemon})}")
     block = "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n" + block.replace("/tmp/store", f"{tmp_path}/store")
+    block = SUDO + block  # the real sudo has its own PATH, without the test's restic
     with inventory("safe.yml"), inventory("safe-stack.yml"):
         try:
             printed = typed(block, {"PATH": f"{tmp_path}:{outside.env['PATH']}"}, local=True)
