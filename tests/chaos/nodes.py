@@ -48,6 +48,7 @@ FIRST_ROUNDS = 5.0  # seconds for the leader's first rounds
 BOUND = 240.0  # seconds until healthy
 BY_HAND = {"demote": "demotion of", "remove": "removal of"}  # intended changes of healthy nodes
 LOST = ("join.take_over", "join.taken_over")  # reached only if the holder of the claim is lost
+ROUTINE = {"join.remember", "join.remembered"}  # reached by idle agents too
 Failures = list[str]
 
 
@@ -79,6 +80,12 @@ class AgentCluster:
     def reached(self) -> list[str]:
         """Return the checkpoints that any agent has reached."""
         return list(dict.fromkeys(step for one in self.chaos.hosts() for step in reached_steps(one)))
+
+    def is_idle(self) -> bool:
+        """Return whether the agents do nothing but their routine for some rounds."""
+        self.kill_at("")
+        time.sleep(FIRST_ROUNDS)
+        return set(self.reached()) <= ROUTINE
 
     def follower(self) -> str:
         """Return a manager that is not the leader."""
@@ -279,8 +286,9 @@ def duties(sweep: Sweep, name: str, only: str | None) -> None:
 
 
 def _test_action(sweep: Sweep, one: AgentCluster, action: str) -> None:
-    one.wait_for_lease()  # otherwise its end would be part of this trial
-    one.kill_at("")
+    # Otherwise the end of earlier work would count as part of this action.
+    one.wait_for_lease()
+    one.chaos.until("the agents are idle", one.is_idle, BOUND)
     sweep.attempt(f"{action} undisturbed", lambda: _done(one, action))
     for step in sweep.fresh(action, one.reached()):
         sweep.trial(action, step, KILL, lambda step: _disturbed(one, action, step))
