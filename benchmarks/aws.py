@@ -19,7 +19,8 @@ sys.path.insert(0, str(ROOT))
 from measured import calls, terraform  # noqa: E402 - of this checkout
 from measured.calls import Cost, print_costs  # noqa: E402
 
-from tests.e2e.aws.terraform import OFFLINE, is_there  # noqa: E402
+from tests import witnesses  # noqa: E402
+from tests.e2e.aws.terraform import OFFLINE  # noqa: E402
 from tests.simulators.aws.hostless import Region, hostless  # noqa: E402 - the region is the tests'
 
 INVENTORY = """\
@@ -53,7 +54,7 @@ def measure(folder: Path, workers: int, rounds: int) -> dict[str, Cost]:
             "bootstrap plan": cost(region, [*ours, "plan", str(file), "--detailed-exitcode"], folder, rounds),
             "boto3 script": cost(region, [sys.executable, "-c", SCRIPT], folder, rounds),
         }
-        if is_there():
+        if witnesses.is_there("terraform"):
             settings = {"region": region.name, **terraform.PROVIDER}
             terraform.write(folder, "aws", settings, list(terraform.find_resources(region.client)))
             for step in (["init"], ["apply", "-auto-approve"]):  # `apply` only imports

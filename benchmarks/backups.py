@@ -74,6 +74,8 @@ def main() -> None:
         }))  # fmt: skip
         try:
             face.up()
+            (host,) = overlay.hosts(CLUSTER)
+            overlay.on(host, "sh", "-c", f"date >{FILES}/1")  # the backup of an empty volume fails
             face.json("backup", "--data")  # the leader knows the settings afterwards
             times = compare(face, outside, arguments.rounds, arguments.size)
         finally:

@@ -22,7 +22,7 @@ from measured.calls import Cost, cost, print_costs  # noqa: E402
 from measured.terraform_gcp import adapt_project, describe_provider, find_resources  # noqa: E402
 
 from bootstrap import inventory  # noqa: E402
-from tests.e2e.aws.terraform import is_there  # noqa: E402
+from tests import witnesses  # noqa: E402
 from tests.providers.gcp.runs import Project  # noqa: E402
 from tests.simulators.gcp.project import FakeGcp  # noqa: E402
 
@@ -62,7 +62,7 @@ def measure_terraform(gcp: FakeGcp, folder: Path, rounds: int) -> dict[str, Cost
     adapt_project(gcp)
     init = ["terraform", "init", "-input=false"]
     if (
-        not is_there()
+        not witnesses.is_there("terraform")
         or subprocess.run(init, cwd=folder, env=os.environ | env, capture_output=True, check=False).returncode
     ):
         return {}
