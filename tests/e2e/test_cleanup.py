@@ -115,6 +115,7 @@ def shop(request, tmp_path):
     ],
     indirect=["shop"],
 )
+@pytest.mark.timeout(3600)  # 100 deployments take almost half an hour on slow cores, beside other tests
 def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, count, mebibytes):
     for image in ("shop:1001-10", "shop:1002-10"):
         shop.deploy("rare", image)
