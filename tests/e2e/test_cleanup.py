@@ -31,6 +31,8 @@ pools:
   app: {{count: 1, disk: {{size: 8GiB}}}}
 """
 OVERLAY2, CONTAINERD, NEWEST = ("debian-13", "false"), ("debian-13", "true"), ("debian-sid", "true")
+# 100 deployments take almost half an hour on slow cores, beside other tests.
+LONG_RUN = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
 
 class Shop:
@@ -110,12 +112,11 @@ def shop(request, tmp_path):
     ("shop", "count", "mebibytes"),
     [
         pytest.param(OVERLAY2, 18, 500, id="short"),
-        pytest.param(OVERLAY2, 100, 200, marks=pytest.mark.slow, id="overlay2"),
-        pytest.param(NEWEST, 100, 200, marks=pytest.mark.slow, id="newest"),
+        pytest.param(OVERLAY2, 100, 200, marks=LONG_RUN, id="overlay2"),
+        pytest.param(NEWEST, 100, 200, marks=LONG_RUN, id="newest"),
     ],
     indirect=["shop"],
 )
-@pytest.mark.timeout(3600)  # 100 deployments take almost half an hour on slow cores, beside other tests
 def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, count, mebibytes):
     for image in ("shop:1001-10", "shop:1002-10"):
         shop.deploy("rare", image)
