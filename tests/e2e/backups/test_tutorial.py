@@ -54,6 +54,7 @@ def test_the_tutorial_works_as_written(outside, tmp_path):
     program, empty = install(build("wheel", tmp_path / "wheel"), tmp_path / "venv"), tmp_path / "empty"
     empty.mkdir()
     env = {"PATH": f"{program.parent}:{os.environ['PATH']}"}
+    assert typed("which bootstrap", env, cwd=empty).strip() == str(program)  # the checkout's is on the PATH too
     script = write_script(outside.daemon).replace(HOSTS_LINE, HOSTS_LINE + BROWSE)
     try:
         printed = typed(script, env, local=True, cwd=empty, timeout=2400)
