@@ -172,11 +172,13 @@ def is_unproven(engine: Engine, service: Service) -> bool:
         return True
     if service.template.has_check or _is_job(service):
         return False
-    starts = [task.changed for task in tasks if task.state == "running"]
-    if not starts:  # the last one may have ended after the service was read
+    if not any(task.state == "running" for task in tasks):  # the last one may have ended after the service was read
         return bool(service.running)
+    if not service.update_state:  # swarm does not monitor a new version that replaces no task, as on other nodes
+        tasks = [task for task in tasks if has_settings(task, service)]
+    starts = [task.changed for task in tasks if task.state == "running"]
     ends = [task.state for task in _oldest_first(tasks) if task.has_ended]
-    return _is_recent(min(starts), now) and ends[-1:] != ["shutdown"]
+    return bool(starts) and _is_recent(min(starts), now) and ends[-1:] != ["shutdown"]
 
 
 def _list_done(service: Service, tasks: list[Task]) -> list[Task]:

@@ -361,9 +361,29 @@ def test_a_new_service_without_a_health_check_is_unproven_for_five_seconds(
     def ago(seconds):
         return tasks.format_time(tasks.time.time() - seconds) + ".5Z"
 
-    docker.swarm.tasks += [task(state, 1, UpdatedAt=ago(seconds)) for state, seconds in found]
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Healthcheck": {"Test": check}}}}
+    docker.swarm.tasks += [
+        task(state, 1, UpdatedAt=ago(seconds), Spec=spec["TaskTemplate"]) for state, seconds in found
+    ]
     service = {"Spec": spec, "UpdatedAt": ago(changed), "ServiceStatus": {"RunningTasks": 1}}
+
+    assert tasks.is_unproven(docker.host.engine, parse_service(service)) == unproven
+
+
+@pytest.mark.parametrize(("old", "new", "update", "unproven"), [
+    ("shutdown", "running", None, True),
+    ("running", "running", None, True),
+    ("running", "pending", None, False),
+    ("shutdown", "running", {"State": "completed"}, False),
+])  # fmt: skip
+def test_an_earlier_version_proves_nothing_unless_swarm_monitors_an_update(
+    docker, monkeypatch, old, new, update, unproven
+):
+    monkeypatch.setattr(tasks, "time", SimpleNamespace(time=lambda: 1_800_000_000.75))
+    long_ago, just_now = (tasks.format_time(tasks.time.time() - seconds) + ".5Z" for seconds in (60, 2))
+    before, after = ({"ContainerSpec": {"Image": image}} for image in ("web:1", "web:2"))
+    docker.swarm.tasks += [task(old, 1, UpdatedAt=long_ago, Spec=before), task(new, 2, UpdatedAt=just_now, Spec=after)]
+    service = {"Spec": {"Name": "web", "TaskTemplate": after}, "UpdatedAt": just_now, "UpdateStatus": update}
 
     assert tasks.is_unproven(docker.host.engine, parse_service(service)) == unproven
 
