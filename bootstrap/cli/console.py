@@ -1,4 +1,4 @@
-"""The questions and the output of `up` and of the commands that share its phases."""
+"""The questions and the output of the commands whose sequences are in core/phases/."""
 
 from __future__ import annotations
 
@@ -54,6 +54,10 @@ class RunConsole(Console):
     def follow(self, events: Iterator[Event], *, finish: bool = False) -> None:
         with self.progress:
             self.progress.follow(events, finish=finish)
+
+    def resume_with(self, *words: object) -> None:
+        self._run.resume_with(*words)
+        self.resume = self._run.resume
 
     def set_leftovers(self, text: str) -> None:
         self._run.leftovers = text

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
 
-from bootstrap.checkpoint import reach
 from bootstrap.cli.commands.context import remove_context
 from bootstrap.cli.console import RunConsole
 from bootstrap.cli.docker_context import context_name
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.progress import Progress
+from bootstrap.core.phases.down import delete_cluster
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
@@ -36,32 +36,22 @@ def command(run: Run, file: Path, confirm: str | None, purge: bool) -> None:
     Backups, data disks and logs are kept, and on ssh also the engines and their data, unless you add --purge.
     The command sends no deletions to the repository in `backup.to`.
     """
-    down(run, file, confirm=confirm, purge=purge)
-
-
-def down(run: Run, file: Path, *, confirm: str | None, purge: bool) -> None:
-    """The sequence of `down`. After a failure or an interruption, a new run deletes what is left."""
     session = run.open(file)  # reads and checks the inventory
     cluster = session.cluster
     _check_consent(run, cluster, confirm)
     run.resume_with("down", file)
-    with session.locked("down", run.lock_timeout):
-        plan, disks = session.plan_down(purge=purge), session.disks()
-        reach("down.planned")
-        if plan:
-            RunConsole(run).show_plan(plan, asks=True)
-            _name_data(run, plan, disks if purge else ())
-            _confirm_deletion(run, cluster, plan, confirm)
-            reach("down.agreed")
-            with Progress(run) as progress:
-                session.provider.retire()  # from here on no machine joins, and `up` refuses until `down` has finished
-                reach("down.retired")
-                progress.follow(session.apply(plan, parallel=run.parallel), finish=True)
-            reach("down.applied")
-        _remove_context(run, cluster)
-        reach("down.forgotten")
+    plan, kept = delete_cluster(
+        session,
+        RunConsole(run),
+        purge=purge,
+        confirm=partial(_confirm_deletion, run, cluster, confirm),
+        remove_context=partial(_remove_context, run, cluster),
+    )
+    _report_result(run, cluster, plan, kept, purge=purge)
+
+
+def _report_result(run: Run, cluster: Cluster, plan: Plan, kept: Sequence[Disk], *, purge: bool) -> None:
     text = f"{len(plan.changes)} resources deleted" if plan else "there is nothing to delete"
-    kept = [] if purge else disks
     if kept:
         text += f"\nthese data disks are kept: {_name(kept)}"
         text += f"\n`bootstrap up {cluster.file} --use-disks` uses them, `bootstrap down {cluster.file} --purge` deletes them"
@@ -103,8 +93,9 @@ def _check_consent(run: Run, cluster: Cluster, confirm: str | None) -> None:
         run.need_consent()
 
 
-def _confirm_deletion(run: Run, cluster: Cluster, plan: Plan, confirm: str | None) -> None:
-    """Ask for confirmation, or for the name of a protected cluster, unless --confirm gave it."""
+def _confirm_deletion(run: Run, cluster: Cluster, confirm: str | None, plan: Plan, disks: Sequence[Disk]) -> None:
+    """Name the data that is deleted. Ask for confirmation, or for a protected cluster's name, unless --confirm gave it."""
+    _name_data(run, plan, disks)
     if confirm is not None:
         return
     if cluster.protect:

@@ -2,31 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
-from contextlib import suppress
-from pathlib import Path
-from typing import Any
-
 import click
 
-from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.cli.console import RunConsole
 from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.progress import Progress
-from bootstrap.core.events import Event
-from bootstrap.core.operations.remove import Member, describe_removal
-from bootstrap.core.operations.replace import replace
-from bootstrap.core.operations.roll import keep_availability
-from bootstrap.core.operations.successors import (
-    describe_absence,
-    find_enlarged_pool,
-    find_predecessor,
-    needs_successors,
-)
-from bootstrap.core.operations.tasks import list_interruptions, spread_after
-from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.core.phases.replace import replace_node
 
 
 @verb(examples=["bootstrap replace prod.yml prod-web-1"])
@@ -41,89 +23,11 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     A host that the inventory lists (provider ssh) leaves the swarm and joins again.
     """
     file, word = file_and(words, "NODE")
-    replace_member(run, file, word)
-
-
-def replace_member(run: Run, file: Path, word: str) -> None:
-    """The sequence of `replace`. After an interruption, a new run completes the replacement."""
     session = run.open(file)  # reads and checks the inventory
     run.need_consent()
     run.resume_with("replace", file, word)
     refuse_unknown(session, word)
-    with session.locked(f"replace {word}", run.lock_timeout, word):
-        member = find_member_to_change(session, word)
-        events = replace(session, member, parallel=run.parallel)  # raises here if the node cannot be replaced now
-        predecessor, enlarges = find_predecessor(session, member), needs_successors(session, [member])
-        old = predecessor or (member.instance.id if member.instance else None)
-        pool = member.instance.pool if member.instance else find_enlarged_pool(session, member)
-        known = {machine.id for machine in session.provider.instances()}
-        kept = f"{member.name}: has already replaced {predecessor} and stays; the additional machine is removed"
-        lines = [kept] if predecessor else _describe(session, member, enlarges=enlarges)
-        run.say("\n".join(lines), level="info" if run.yes else "question")
-        run.confirm("complete the replacement?" if predecessor else "replace it?")
-        if member.instance is not None:  # its IDs do not exist any more when it is deleted
-            in_group = not session.provider.places and not (member.manager or enlarges)  # the group completes it
-            run.resume_with(*(["up", file] if in_group else ["replace", file, member.name]))
-        if not (enlarges or predecessor):  # with `enlarges`, the successor takes the tasks before the node leaves
-            keep_availability(session, (member,))
-        with Progress(run) as progress:
-            progress.follow(_update_hint(run, session, file, events, name=member.name, old=old), finish=True)
-            progress.follow(spread_after(session, "`replace`", pools=[pool] if pool else []))
-        document = _document(session, member, known, old)
-    successor = f", now {document['instance']}" if document["instance"] else ""
-    run.emit(document, f"{member.name}: replaced{successor}")
-
-
-def _update_hint(
-    run: Run, session: Session, file: Path, events: Iterator[Event], *, name: str, old: str | None
-) -> Iterator[Event]:
-    """Yield the events, and suggest another command once a repeated `replace` would delete the successor."""
-    try:
-        yield from events
-    except (KeyboardInterrupt, InterruptedRun):
-        with suppress(BootstrapError):  # the interruption is reported in any case
-            if _has_unrecorded_successor(session, name, old):
-                run.resume_with("up", file)
-        raise
-    run.resume_with("spread", file)
-
-
-def _has_unrecorded_successor(session: Session, name: str, old: str | None) -> bool:
-    """Whether another machine than `old` has this name, and no record shows that it is the successor."""
-    control = session.provider.control() or NO_CONTROL
-    if control["surge"] or any(name in record["machines"].values() for record in control["enlarged"].values()):
-        return False
-    return any(machine.hostname == name and machine.id != old for machine in session.provider.instances())
-
-
-def _describe(session: Session, member: Member, *, enlarges: bool) -> list[str]:
-    """What happens to the member's machine, its data and its tasks."""
-    absence = describe_absence(session, [member])
-    interruptions = list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
-    return [_consequence(session, member), *describe_removal(session, member), *interruptions]
-
-
-def _consequence(session: Session, member: Member) -> str:
-    if session.cluster.by_hosts:
-        return f"{member.name}: leaves the swarm and joins it again; its engine and other data stay"
-    if member.instance is None:
-        return f"{member.name}: its machine is gone; a new machine replaces it"
-    return f"{member.name}: its machine {member.instance.id} is deleted {member.disk_fate}; a new machine replaces it"
-
-
-def _document(session: Session, member: Member, known: Collection[str], old: str | None) -> dict[str, Any]:
-    """`known` are the IDs of the machines before. One from the reserve is new, but not young."""
-    machines = [machine for machine in session.provider.instances() if machine.state != "terminating"]
-    pool = member.instance.pool if member.instance else ""
-    same_name = (machine for machine in machines if machine.hostname == member.name)
-    own = (machine for machine in machines if machine.pool == pool)
-    youngest = min(own, key=lambda machine: (machine.id in known, machine.age), default=None)
-    new = next(same_name, youngest)  # a group gives its new machine another hostname
-    instance = new.id if new else None
-    nodes = session.status()["nodes"]
-    return {
-        "node": member.name,
-        "id": next((node["id"] for node in nodes if node["instance"] == instance), None),
-        "instance": instance,
-        "replaced": old,
-    }
+    result = replace_node(session, RunConsole(run), word, file=file, find_member=find_member_to_change)
+    document = {"node": result.name, "id": result.node_id, "instance": result.instance, "replaced": result.old_instance}
+    successor = f", now {result.instance}" if result.instance else ""
+    run.emit(document, f"{result.name}: replaced{successor}")

@@ -1,5 +1,7 @@
-"""The phases of `up`, and the commands that share them. Begin with up.py.
+"""The sequences of `up` and of other commands with several phases. Begin with up.py.
 
-up.py, plan.py, restore.py, roll.py and scale.py each list the phases of one command. The other modules contain these
-phases. They ask and print only through the `Console` of console.py.
+up.py, plan.py, restore.py, roll.py and scale.py each list the phases of one command. down.py, eject.py, recover.py and
+replace.py each contain a whole sequence. The other modules contain the phases that commands share with `up`.
+
+They ask and print through the `Console` of console.py. A question that only one command needs is passed as an argument.
 """

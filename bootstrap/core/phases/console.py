@@ -62,5 +62,8 @@ class Console(Protocol):
     def follow(self, events: Iterator[Event], *, finish: bool = False) -> None:
         """Enter `progress` for this one stream."""
 
+    def resume_with(self, *words: object) -> None:
+        """Set `resume` to `bootstrap` with these words and the options of this run."""
+
     def set_leftovers(self, text: str) -> None:
         """Set the note that follows the error if the run fails or is interrupted."""

@@ -132,7 +132,7 @@ def test_a_replacement_that_was_not_confirmed_is_not_continued_with_up(
 ) -> None:
     """Nothing was changed yet, so `up` would not replace the machine."""
 
-    def interrupt(*_: Any) -> None:
+    def interrupt(*_: Any, **options: Any) -> None:
         raise KeyboardInterrupt
 
     monkeypatch.setattr(FakeProvider, "places", False)

@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 from click.testing import CliRunner
 
-from bootstrap.cli.commands import replace as command
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
 from bootstrap.core.operations.successors import read_enlarged
+from bootstrap.core.phases import replace as phases
 from bootstrap.model.cluster import Size
 from tests.cli.conftest import document
 from tests.core.formed import actions, change
@@ -84,7 +84,7 @@ def test_the_temporary_machine_stays_until_the_successor_is_in_service():
 def test_tasks_are_spread_if_the_repeated_command_creates_the_successor(monkeypatch):
     session, _ = busy(Size.of(2))
     hint, spread = interrupt(session, "apply.host.delete.end"), []
-    monkeypatch.setattr(command, "spread_after", lambda *_, pools: iter(spread.extend(pools) or ()))
+    monkeypatch.setattr(phases, "spread_after", lambda *_, pools: iter(spread.extend(pools) or ()))
 
     assert (call(session, *hint).exit_code, spread) == (0, ["web"])
 
@@ -92,7 +92,7 @@ def test_tasks_are_spread_if_the_repeated_command_creates_the_successor(monkeypa
 @pytest.mark.parametrize("word", [WEB, MANAGER])
 def test_after_the_replacement_the_hint_only_spreads(monkeypatch, word):
     session, _ = busy(Size.of(2))
-    monkeypatch.setattr(command, "spread_after", press_ctrl_c)
+    monkeypatch.setattr(phases, "spread_after", press_ctrl_c)
 
     assert interrupt(session, word=word) == ["spread", "prod.yml"]
 

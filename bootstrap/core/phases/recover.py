@@ -1,0 +1,113 @@
+"""The phases of `recover` and of `recover --from`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from bootstrap.agent.protocol.requests import Recover
+from bootstrap.core.operations.backup import check_loss, find_new_managers, prepare_hosts, read_backup, restore
+from bootstrap.core.operations.lost_quorum import FormerMember, Loss, find_loss
+from bootstrap.core.operations.recovery import NO_KEY, check_unlock_key, read_final_status, restore_quorum
+from bootstrap.core.phases.console import Console
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.model.secret import Secret
+from bootstrap.providers.base import RECOVER
+from bootstrap.remote.agent import Agent
+
+
+class Prompts(Protocol):
+    """The questions that only `recover` asks."""
+
+    def confirm(self, consequence: str) -> None:
+        """Print the consequence. Raise a BootstrapError unless the user confirms it with the cluster's name."""
+
+    def ask_survivor(self, survivors: Sequence[FormerMember], *, default: str | None) -> str | None:
+        """The name of the manager that the user chooses, or None if no question is possible."""
+
+    def ask_key(self) -> Secret:
+        """The unlock key that the user enters. BootstrapError if it cannot be read."""
+
+
+def restore_backup(session: Session, console: Console, prompts: Prompts, source: str, *, older: bool) -> None:
+    """Restore a backup on new managers. Once the backup is on a manager, `recover` continues after an interruption."""
+    with session.locked(RECOVER, console.lock_timeout):
+        backup = read_backup(session, source, older=older)
+        console.say("asking all managers whether one of them still has the swarm's data")
+        check_loss(session, backup)
+        warning = f"the backup was made at {backup.described['created']}: all later changes of the swarm are lost"
+        warning += ", and tasks that are newer than the backup restart"
+        old = "; the old managers must never start again with their present disks" if session.cluster.by_hosts else ""
+        prompts.confirm(f"new managers will continue the swarm; {warning}{old}")
+        console.start_progress()
+        with console.progress as progress:
+            progress.follow(prepare_hosts(session, backup, parallel=console.parallel), finish=True)
+        managers = find_new_managers(session, backup)  # an old manager may have returned meanwhile
+        key = _find_key(console, prompts, managers.first, {"node_key": backup.node_key})
+        console.start_progress()
+        with console.progress as progress:
+            progress.follow(restore(session, backup, managers, key, parallel=console.parallel), finish=True)
+        document = read_final_status(session)
+    console.show_status(document)
+
+
+def recover_quorum(
+    session: Session, console: Console, prompts: Prompts, *, survivor: str | None, lost: tuple[str, ...]
+) -> None:
+    """Continue the swarm from the data of a surviving manager. After an interruption, a new run continues."""
+    with session.locked(RECOVER, console.lock_timeout):
+        console.say("asking all managers whether a quorum is still possible")
+        loss = find_loss(session, lost)  # raises if it is
+        chosen = _choose(prompts, loss, survivor)
+        prompts.confirm(_consequence(loss, chosen))
+        key = None if loss.resumes else _find_key(console, prompts, loss.agents[chosen.name], {"aside": chosen.aside})
+        console.start_progress()
+        with console.progress as progress:
+            progress.follow(restore_quorum(session, loss, chosen, key, parallel=console.parallel), finish=True)
+        document = read_final_status(session)
+    console.show_status(document)
+
+
+def _find_key(console: Console, prompts: Prompts, agent: Agent, data: Recover) -> Secret | None:
+    """The unlock key that a person enters because no stored one decrypts the data, else None. Nothing is changed yet."""
+    try:
+        check_unlock_key(agent, None, data)
+    except BootstrapError as error:
+        if error.code not in NO_KEY:
+            raise
+        console.say(str(error), level="warning")
+    else:
+        return None
+    key = prompts.ask_key()
+    check_unlock_key(agent, key, data)
+    return key
+
+
+def _choose(prompts: Prompts, loss: Loss, survivor: str | None) -> FormerMember:
+    """The manager whose data are used: the wanted one, or the one that the user chooses, or the one with the newest."""
+    names = [member.name for member in loss.survivors]
+    if survivor is not None and survivor not in names:
+        fix = f"choose one of {', '.join(names)}"
+        raise BootstrapError(f"{survivor} is not a surviving manager", fix=fix, code="no_node")
+    if loss.resumes and survivor not in (None, names[0]):
+        fix = "run the same command without --survivor"
+        raise BootstrapError(f"{names[0]} already continues the swarm", fix=fix, code="change_in_flight")
+    if survivor is None and len(names) > 1 and not loss.resumes:
+        survivor = prompts.ask_survivor(loss.survivors, default=None if loss.is_unclear else names[0])
+    if survivor is None and loss.is_unclear:
+        survivors = "; ".join(map(str, loss.survivors))
+        older = loss.survivors[0].aside
+        what = f"{'only earlier data is left' if older else 'cannot find out which manager has the newest data'}: {survivors}"
+        raise BootstrapError(what, fix=f"choose one with --survivor {'|'.join(names)}", code="unclear_survivor")
+    return next(member for member in loss.survivors if member.name == (survivor or names[0]))
+
+
+def _consequence(loss: Loss, chosen: FormerMember) -> str:
+    if loss.resumes:
+        return f"{chosen.name} already continues the swarm: completing an interrupted recovery"
+    members = "\n".join(f"  {member}" for member in loss.members)
+    off = [member.name for member in loss.members if member.machine and member.machine.state == "stopped"]
+    hint = f"\nif {' and '.join(off)} can be started again, do that instead: then nothing is lost" if off else ""
+    others = "the other managers lose their data of the swarm and join it again"
+    return f"the quorum is lost:\n{members}{hint}\n{chosen.name} will continue the swarm; {others}"

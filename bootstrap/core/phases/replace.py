@@ -1,0 +1,114 @@
+"""The phases of `replace`. After an interruption, a new run completes the replacement."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.core.events import Event
+from bootstrap.core.operations.remove import Member, describe_removal
+from bootstrap.core.operations.replace import replace
+from bootstrap.core.operations.roll import keep_availability
+from bootstrap.core.operations.successors import (
+    describe_absence,
+    find_enlarged_pool,
+    find_predecessor,
+    needs_successors,
+)
+from bootstrap.core.operations.tasks import list_interruptions, spread_after
+from bootstrap.core.phases.console import Console
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError, InterruptedRun
+
+
+class Replacement(NamedTuple):
+    """The name of a replaced node, and the IDs of the new node, the new machine and the old machine, if they exist."""
+
+    name: str
+    node_id: str | None
+    instance: str | None
+    old_instance: str | None
+
+
+def replace_node(
+    session: Session, console: Console, word: str, *, file: Path, find_member: Callable[[Session, str], Member]
+) -> Replacement:
+    """Replace the node that `word` names, then spread the tasks.
+
+    `find_member` looks up `word` once the lock is taken. `file` is the inventory in the command that continues this run.
+    """
+    with session.locked(f"replace {word}", console.lock_timeout, word):
+        member = find_member(session, word)
+        events = replace(session, member, parallel=console.parallel)  # raises here if the node cannot be replaced now
+        predecessor, enlarges = find_predecessor(session, member), needs_successors(session, [member])
+        old = predecessor or (member.instance.id if member.instance else None)
+        pool = member.instance.pool if member.instance else find_enlarged_pool(session, member)
+        known = {machine.id for machine in session.provider.instances()}
+        kept = f"{member.name}: has already replaced {predecessor} and stays; the additional machine is removed"
+        lines = [kept] if predecessor else _describe(session, member, enlarges=enlarges)
+        console.explain("\n".join(lines))
+        console.confirm("complete the replacement?" if predecessor else "replace it?")
+        if member.instance is not None:  # its IDs do not exist any more when it is deleted
+            in_group = not session.provider.places and not (member.manager or enlarges)  # the group completes it
+            console.resume_with(*(["up", file] if in_group else ["replace", file, member.name]))
+        if not (enlarges or predecessor):  # with `enlarges`, the successor takes the tasks before the node leaves
+            keep_availability(session, (member,))
+        console.start_progress()
+        with console.progress as progress:
+            progress.follow(_update_hint(session, console, file, events, name=member.name, old=old), finish=True)
+            progress.follow(spread_after(session, "`replace`", pools=[pool] if pool else []))
+        return _read_replacement(session, member, known, old)
+
+
+def _update_hint(
+    session: Session, console: Console, file: Path, events: Iterator[Event], *, name: str, old: str | None
+) -> Iterator[Event]:
+    """Yield the events, and suggest another command once a repeated `replace` would delete the successor."""
+    try:
+        yield from events
+    except (KeyboardInterrupt, InterruptedRun):
+        with suppress(BootstrapError):  # the interruption is reported in any case
+            if _has_unrecorded_successor(session, name, old):
+                console.resume_with("up", file)
+        raise
+    console.resume_with("spread", file)
+
+
+def _has_unrecorded_successor(session: Session, name: str, old: str | None) -> bool:
+    """Whether another machine than `old` has this name, and no record shows that it is the successor."""
+    control = session.provider.control() or NO_CONTROL
+    if control["surge"] or any(name in record["machines"].values() for record in control["enlarged"].values()):
+        return False
+    return any(machine.hostname == name and machine.id != old for machine in session.provider.instances())
+
+
+def _describe(session: Session, member: Member, *, enlarges: bool) -> list[str]:
+    """What happens to the member's machine, its data and its tasks."""
+    absence = describe_absence(session, [member])
+    interruptions = list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
+    return [_consequence(session, member), *describe_removal(session, member), *interruptions]
+
+
+def _consequence(session: Session, member: Member) -> str:
+    if session.cluster.by_hosts:
+        return f"{member.name}: leaves the swarm and joins it again; its engine and other data stay"
+    if member.instance is None:
+        return f"{member.name}: its machine is gone; a new machine replaces it"
+    return f"{member.name}: its machine {member.instance.id} is deleted {member.disk_fate}; a new machine replaces it"
+
+
+def _read_replacement(session: Session, member: Member, known: Collection[str], old: str | None) -> Replacement:
+    """`known` are the IDs of the machines before. One from the reserve is new, but not young."""
+    machines = [machine for machine in session.provider.instances() if machine.state != "terminating"]
+    pool = member.instance.pool if member.instance else ""
+    same_name = (machine for machine in machines if machine.hostname == member.name)
+    own = (machine for machine in machines if machine.pool == pool)
+    youngest = min(own, key=lambda machine: (machine.id in known, machine.age), default=None)
+    new = next(same_name, youngest)  # a group gives its new machine another hostname
+    instance = new.id if new else None
+    nodes = session.status()["nodes"]
+    node_id = next((node["id"] for node in nodes if node["instance"] == instance), None)
+    return Replacement(member.name, node_id, instance, old)
