@@ -268,7 +268,8 @@ def remove(folder: Path) -> None:
     try:
         shutil.rmtree(folder)
     except FileNotFoundError:
-        return
+        if folder.exists():  # before Python 3.13, `rmtree` also stops at a file that another process has just deleted
+            remove(folder)
 
 
 def _load(kind: type[Record], path: Path) -> Record | None:

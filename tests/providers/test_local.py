@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import stat
 import threading
 from dataclasses import replace
@@ -11,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.apply import Part, Step, apply, order
 from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError, FailedTogether, UsageError
 from bootstrap.lab import cgroups, disk, image, network, paths, preflight, records
@@ -404,6 +405,27 @@ def test_an_interrupted_down_never_restores_an_older_control_object(machine: Mac
         up(one)
     down(one)
     assert not paths.cluster_dir("prod").exists()
+
+
+def test_the_directory_is_deleted_last_even_without_a_control_object(machine):
+    up(provider())
+    records.remove(control.store_dir("prod"))
+
+    waits = order(diff("prod", [], provider().existing()))
+
+    assert waits.pop(Step("fabric/prod", Part.DELETE)) == set(waits)
+
+
+def test_a_directory_is_deleted_although_its_files_disappear_meanwhile(tmp_path, monkeypatch):
+    folder, unlink = tmp_path / "prod", os.unlink
+    folder.mkdir()
+    for name in "ab":
+        (folder / name).touch()
+    monkeypatch.setattr(os, "unlink", lambda *args, **more: (unlink(*args, **more), unlink(*args, **more)))
+
+    records.remove(folder)
+
+    assert not folder.exists()
 
 
 def test_disks_are_inspected_in_parallel(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:

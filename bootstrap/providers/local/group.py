@@ -45,8 +45,8 @@ class Group(Resource):
 
     @property
     def after(self) -> tuple[str, ...]:
-        """The control object, which limits the number of managers that may join."""
-        return (f"control/{self.cluster}",)
+        """The LAN, whose directory has its record, and the control object, which limits how many managers may join."""
+        return (f"fabric/{self.cluster}", f"control/{self.cluster}")
 
     def create(self) -> None:
         """Write the group's record. If the swarm's leader has started more hosts since the plan was made, they stay."""
