@@ -466,6 +466,18 @@ def test_an_autoscaler_does_not_excuse_a_crash_loop_on_other_nodes(scene):
         assert len(scene.actions()) == count
 
 
+@pytest.mark.parametrize(("seconds", "count"), [(20, 0), (30, 1)])
+def test_a_changed_node_excuses_failures_only_for_as_long_as_up_waits(scene, seconds, count):
+    managers, *pools = (replace(group, timeouts=replace(group.timeouts, healthy=25)) for group in SPEC.groups)
+    scene.spec = replace(SPEC, managers=managers, pools=tuple(pools))
+    scene.change("i-db", seconds)
+
+    scene.serve(series=CRASHES, failures=[{"time": ago(3), "node": "n-prod-db-1", "error": "exit (1)"}])
+    assert len(scene.actions()) == count
+    scene.lack(3, "exit (1)", on="n-prod-db-1")
+    assert len(scene.actions()) == count
+
+
 def test_an_autoscaler_does_not_prolong_a_run_that_waits_for_its_confirmation(scene):
     scene.machine("i-db", state="stopped")
     scene.change("i-web", 5)

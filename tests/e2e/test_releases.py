@@ -109,6 +109,11 @@ WRONG = {
     ),
     # moby #40797, for a global service
     "global-port": (*update(more=HOST_PORT, mode="global", update_config=START_FIRST), ["cannot end", "stop-first"], True),
+    # a typo, after which swarm reports 0 of 0 tasks
+    "global-nowhere": (
+        update(mode="global")[0], {"web": service(mode="global", placement={"constraints": ["node.role == manger"]})},
+        ["app_web has stopped", "node.role == manger"], True,
+    ),
     # swarmpit #323: it runs for longer than swarm monitors it
     "late-crash": (
         {}, {"slow": service("sleep 15", **JOB), "web": service("sleep 7; echo lost; exit 1", restart_policy={"delay": "1s"})},

@@ -242,7 +242,7 @@ def _depends_on(summary: ServiceSummary, nodes: set[str]) -> bool:
 
 
 def _needs_nodes(summary: ServiceSummary) -> bool:
-    return bool(summary["waiting"] or summary["piled"])
+    return bool(summary["waiting"] or summary["piled"] or summary["displaced"])
 
 
 def _judged(summary: ServiceSummary) -> Any:
@@ -253,6 +253,7 @@ def _judged(summary: ServiceSummary) -> Any:
         summary["name"],
         summary["changed_at"],
         summary["update"],
+        summary["displaced"],
         fault,
         series and (min(series["count"], 3), series["cause"]),
         job and (job["gave_up"], bool(job["failures"])),

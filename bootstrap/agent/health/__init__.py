@@ -262,6 +262,11 @@ class Facts:
         return longest(started, grace(SETTLE_TIME, self.node_age(node), advice=advice))
 
     @property
+    def task_settle_time(self) -> float:
+        """The seconds for which a change of a node excuses failing tasks. They end before `up` gives up on these."""
+        return min(SETTLE_TIME, self.timeouts().healthy)
+
+    @property
     def control_age(self) -> float | None:
         """The seconds since the control object was written, as by `up` or by the removal of a node."""
         return self.age((self.control or NO_CONTROL)["updated_at"])

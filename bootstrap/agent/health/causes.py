@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 
 from bootstrap.agent.health import (
     DURING_RUN,
-    SETTLE_TIME,
     Facts,
     HasFile,
     Note,
@@ -62,7 +61,7 @@ def describe_series(facts: Facts, service: ServiceSummary) -> Problem | None:
     message = f"tasks of service {name} fail repeatedly: {series['error']}"
     failed_on = {failure["node"] for failure in service["failures"]}
     ages = (facts.node_age(node) for node in facts.nodes if node["id"] in failed_on)
-    passing = limit_passing(series["cause"], grace(SETTLE_TIME, facts.last_change, *ages))
+    passing = limit_passing(series["cause"], grace(facts.task_settle_time, facts.last_change, *ages))
     return Problem(
         "service_failing",
         None,

@@ -6,12 +6,11 @@ empty volume.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from bootstrap.agent.health import (
     DURING_RUN,
-    SETTLE_TIME,
     Facts,
     Passing,
     Problem,
@@ -193,6 +192,14 @@ def has_empty_pool(facts: Facts, rules: Sequence[str]) -> bool:
     return any(_may_meet(rules, _describe_new(facts, pool, "")) for pool in empty)
 
 
+def may_get_node(facts: Facts, rules: Sequence[str], suited: Collection[str]) -> bool:
+    """Whether a node for these constraints is only out of service, or has yet to join. `suited` has the IDs that meet them."""
+    usable = _find_suited(facts, tuple(rules))
+    if any(node["id"] in suited or LABEL_POOL not in node["labels"] for node in usable):
+        return True
+    return has_empty_pool(facts, rules) or any(_find_missing_machines(facts, rules))
+
+
 def list_following(facts: Facts) -> list[PoolOutline]:
     """The pools of which the leader starts machines for waiting tasks."""
     control = facts.control or NO_CONTROL
@@ -226,4 +233,4 @@ def recovering(facts: Facts, node_id: str | None) -> Passing:
         return DURING_RUN
     if is_down(node):
         return _explain_absence(facts, node).passing or DURING_RUN
-    return grace(SETTLE_TIME, facts.node_age(node))
+    return grace(facts.task_settle_time, facts.node_age(node))

@@ -64,6 +64,7 @@ def note_idle(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note
             is_idle
             and service["stack"] in facts.outline.stacks
             and not placement.has_empty_pool(facts, service["constraints"])
+            and not judge_service(facts, service)
         ):
             message = f"service {service['name']} runs nowhere, because no active node meets its constraints"
             yield Note(
@@ -91,6 +92,8 @@ def _judge_tasks(facts: Facts, service: ServiceSummary) -> Problem | None:
     late, rollout = service["late"], service["rollout"]
     if service["has_quit"]:
         return _describe_quit(facts, service["name"])
+    if service["displaced"] and not placement.may_get_node(facts, service["constraints"], service["suited"]):
+        return _describe_displaced(facts, service)
     lacking = judge_late(facts, late) if late and not late["ended"] else None
     stuck = _judge_rollout(facts, service, rollout) if rollout else _describe_left(facts, service)
     if lacking and late and late["error"]:
@@ -105,6 +108,16 @@ def _describe_quit(facts: Facts, name: str) -> Problem:
     accept = service_command(facts.outline, "update", "--detach", name)
     fix = f"{find_cure(facts.outline, name, None)}; if it is now meant to end, run `{accept}`"
     return Problem("service_failing", None, message, fix, final=True)
+
+
+def _describe_displaced(facts: Facts, service: ServiceSummary) -> Problem:
+    name, rules = service["name"], ", ".join(service["constraints"]) or "it has none"
+    message = f"service {name} has stopped, because no active node meets its new constraints: {rules}"
+    accept = service_command(facts.outline, "rm", name)
+    fix = (
+        f"correct them or the nodes' labels, then run `{facts.up}`; if it is meant to run nowhere, run `{accept}` first"
+    )
+    return Problem("service_failing", None, message, fix, DURING_RUN, final=True)
 
 
 def _describe_left(facts: Facts, service: ServiceSummary) -> Problem | None:

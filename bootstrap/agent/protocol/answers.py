@@ -215,11 +215,12 @@ class ServiceSummary(Service):
     looping: bool  # its tasks fail again and again, even if they run at this moment
     # `prefers_zones`, if all of its several replicas run in one zone and may be spread
     piled: dict[str, bool] | None
-    suited: list[str]  # if it is piled or tasks wait: the IDs of the nodes that meet its constraints
+    suited: list[str]  # if it is piled or displaced, or tasks wait: the IDs of the nodes that meet its constraints
     unplaced: Unplaced | None  # if tasks wait
     series: FailureSeries | None  # None without recent failures
     completed: int  # the replicas or nodes whose task has ended without an error, for good or until a long restart delay is over
     has_quit: bool  # its last update has replaced a task that kept running with one that has completed at once
+    displaced: bool  # a global service without a wanted task, whose last task had other constraints
     left_on: list[str]  # of a global service: the IDs of paused nodes that keep a task of another version
     job: Job | None  # in a job mode
     rollout: Rollout | None  # while swarm updates it, or tasks of another version run
@@ -276,6 +277,7 @@ def parse_workload(answer: Mapping[str, Any]) -> Workload:
             "unplaced": None,
             "completed": 0,
             "has_quit": False,
+            "displaced": False,
             "left_on": [],
             "job": None,
             "rollout": None,

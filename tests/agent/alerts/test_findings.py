@@ -92,7 +92,7 @@ def test_a_backup_of_the_swarm_that_was_not_made_is_found():
 def test_a_service_that_needs_its_maximum_is_found(least, desired, running, cpus, found):
     service = {
         "name": "site_web", "stack": "site", "series": None, "reserved": {"cpus": 1}, "desired": desired, "running": running,
-        "autoscale": {"min": least, "max": 5, "cpu": 70}, "autoscale_error": "", "job": None, "has_quit": False, "left_on": [], "late": None, "rollout": None,
+        "autoscale": {"min": least, "max": 5, "cpu": 70}, "autoscale_error": "", "job": None, "has_quit": False, "displaced": False, "left_on": [], "late": None, "rollout": None,
     }  # fmt: skip
     usage = {"site_web": {"cpus": cpus * running, "tasks": running}}
     assert ("replicas site_web" in causes(services=[service], usage=usage)) == found

@@ -11,6 +11,7 @@ from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks import tasks
 from bootstrap.agent.stacks.record import read_deployed
+from bootstrap.agent.stacks.stopped import with_stop
 from bootstrap.agent.swarm.specs import NAMESPACE
 from bootstrap.cli.run import Run
 from bootstrap.core.health import FeatureHealth, features
@@ -464,6 +465,41 @@ def test_a_global_service_without_a_node_has_a_note(swarm):
     swarm.deploy("app_exporter", mode="Global")
 
     assert "service app_exporter runs nowhere" in swarm.run("up", "--yes").stdout
+
+
+def stop_global(swarm, *constraints):
+    """Swarm has stopped the tasks of a global service, which now has these constraints."""
+    swarm.deploy("app_web", WEB, mode="Global")
+    swarm.engine.update("app_web", "app:1", None)
+    swarm.engine.services["app_web"]["Spec"]["TaskTemplate"]["Placement"] = {"Constraints": list(constraints)}
+    for task in swarm.engine.tasks:
+        swarm.end(task, "shutdown")
+    return swarm.engine.services["app_web"]
+
+
+@pytest.mark.parametrize("rule", ["node.labels.teir == web", "node.role == wroker", "node.platform.os == linx"])
+def test_new_constraints_that_stop_a_global_service_are_a_failure_until_it_is_created_again(swarm, rule):
+    stop_global(swarm, rule)
+
+    assert "service rm app_web" in swarm.refuse("service_failing", f"meets its new constraints: {rule}")
+    assert swarm.seconds == 0
+    swarm.run("roll", "--yes")
+    swarm.engine.tasks.clear()
+    swarm.up()
+
+
+def test_a_global_service_whose_node_is_drained_has_only_a_note_also_with_new_constraints(swarm):
+    stop_global(swarm, f"node.id == {WEB[0]}")
+    swarm.run("drain", "prod-web-1", "--yes")
+
+    assert "service app_web runs nowhere" in swarm.run("status", "--check").stdout
+
+
+def test_a_global_service_that_a_backup_has_stopped_is_no_failure(swarm):
+    service = stop_global(swarm, "node.role == worker")
+    service["Spec"] = with_stop(service["Spec"])
+
+    swarm.run("status", "--check")
 
 
 def test_a_first_start_that_takes_too_long_names_the_timeout(swarm):
