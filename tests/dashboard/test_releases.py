@@ -77,6 +77,29 @@ def test_a_bad_release_has_its_failures_and_its_rollback_first(cluster):
     assert (what, parts) == ("bootstrap up: failed", [*((web, text) for text in texts), *updates("1.0", "1.1")[:3]])
 
 
+def test_two_quick_updates_with_the_same_text_are_both_listed(cluster):
+    web = f"{PORTAL}_web"
+    service = cluster.engine.services[web]
+    cluster.engine.update(web, "web:1", "completed", ago=7200)
+    for ago in (300, 292):
+        service["PreviousSpec"] = service["Spec"]
+        cluster.engine.update(web, "web:1", "completed", ago=ago, Delay=ago)
+        record_run(cluster.session, ago + 1, ago - 6)
+        entries = cluster.read()
+
+    assert entries == [("bootstrap up", [(web, "updated")])] * 2
+
+
+def test_failures_are_no_part_of_the_release_that_ends_them(cluster):
+    web = f"{PORTAL}_web"
+    cluster.engine.add_task(web, "n-prod-web-1", "failed", "task: non-zero exit (1)", ago=305)
+    cluster.read()
+    record_run(release_portal(cluster.session, "1.1", 300), 310, 240)
+
+    failure = f"service {web}: a task on prod-web-1 has failed"
+    assert cluster.read() == [("bootstrap up", updates("1.0", "1.1")), (failure, [])]
+
+
 def test_a_removed_service_is_part_of_its_release(cluster):
     del cluster.engine.services[f"{PORTAL}_api"]
     record_run(cluster.session, 20, 2)

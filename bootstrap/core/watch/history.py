@@ -125,7 +125,8 @@ def _condition(node: _Document) -> str:
 
 
 def _is_same_change(old: _Document, new: _Document) -> bool:
-    return old["change"] == new["change"] and seconds_between(old["changed_at"], new["changed_at"]) <= _MERGE_WINDOW
+    window = 0.0 if old["update"] else _MERGE_WINDOW
+    return old["change"] == new["change"] and seconds_between(old["changed_at"], new["changed_at"]) <= window
 
 
 def _describe_service(service: _Document, period: _Period, text: str, *, failed: bool = False) -> Change:

@@ -27,7 +27,7 @@ def combine_releases(changes: Sequence[Change]) -> list[Change]:
     """The changes with one entry for each release. Its `parts` replace the changes and failures of its services."""
     runs = [{**change, "parts": []} for change in changes if change.get("deploys")]
     others: list[Change] = []
-    # Failures come last, since they are only parts of a release that has changed their service.
+    # Failures come last, since they are only parts of a release that had changed their service by then.
     for change in sorted(changes, key=lambda change: (not change.get("stack"), change["time"])):
         if run := _find_run(runs, change):
             run["parts"].append(change)
@@ -52,7 +52,8 @@ def _find_run(runs: Sequence[Change], change: Change) -> Change | None:
 
 
 def _has_service(parts: Sequence[Change], change: Change) -> bool:
-    return any(part["service"] == change["service"] for part in parts)
+    """Whether one of the parts has changed the same service up to the time of this change."""
+    return any(part["service"] == change["service"] and part["time"] <= change["time"] for part in parts)
 
 
 def _group_by_stack(changes: Sequence[Change]) -> Iterator[list[Change]]:
