@@ -83,6 +83,10 @@ class RunningScript:
         self._refused += [line for line, answer in zip(lines, answers, strict=True) if answer != LINE_HANDLED]
 
 
+class SudoPasswordError(BootstrapError):
+    """The user's password for sudo is missing or wrong."""
+
+
 class SshRunner:
     """Runs commands as root on one machine.
 
@@ -233,4 +237,5 @@ def _sudo_error(target: SshTarget, errors: str, output: str) -> BootstrapError:
         fix = f"log in once with `ssh {target.user}@{target.address}`, and change the password"
     if reason.startswith("Unmatched"):  # csh
         fix = f"give '{target.user}' another login shell on the host, for example with `chsh -s /bin/sh`"
-    return BootstrapError(f"'{target.user}' cannot become root: {reason}", where=str(target), fix=fix, code="not_root")
+    kind = SudoPasswordError if "password" in reason else BootstrapError
+    return kind(f"'{target.user}' cannot become root: {reason}", where=str(target), fix=fix, code="not_root")

@@ -292,6 +292,5 @@ def _refusal(where: str, document: Report) -> _Refusal:
 def _reason(document: Report) -> str:
     """Return the agent's explanation of why the node is not a member, with its hint."""
     problems = (problem for problem in document["problems"] if problem["code"] == "not_joined")
-    # The agent's text is `STEP: REASON`, for example `take seat: …`. The reason can be empty.
-    texts = ([str(problem["what"]).partition(": ")[2].rstrip(": "), str(problem["fix"] or "")] for problem in problems)
+    texts = ([problem["reason"].rstrip(": "), str(problem["fix"] or "")] for problem in problems)
     return "".join(f"; {': '.join(filter(None, parts))}" for parts in texts)

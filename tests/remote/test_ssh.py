@@ -33,7 +33,7 @@ from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Result, Stoppable, Terminal
 from bootstrap.remote.session import Session
 from bootstrap.remote.shell import ARGUMENTS_END, SCRIPT
-from bootstrap.remote.ssh import RunningScript, SshRunner
+from bootstrap.remote.ssh import RunningScript, SshRunner, SudoPasswordError
 from bootstrap.remote.target import SshTarget
 from tests.remote.sshd import Sshd, make_key
 
@@ -453,7 +453,7 @@ def test_a_required_sudo_password_is_an_error(server: Sshd, says: str) -> None:
     (server.folder / "bin" / "sudo").write_text(SUDO % f'echo "{says}" >&2; exit 1')
     (server.folder / "bin" / "sudo").chmod(0o755)
 
-    with pytest.raises(BootstrapError, match="cannot become root: sudo: a password is required") as caught:
+    with pytest.raises(SudoPasswordError, match="cannot become root: sudo: a password is required") as caught:
         runner(server.ssh_target(), sudo=True).run(["true"])
 
     assert caught.value.code == "not_root"

@@ -221,9 +221,8 @@ def _explain(problems: list[Failure], control: Control, local: Local, me: Machin
     if step.action == JOIN:
         step = step._replace(why="it has left the swarm, or never joined")
     if step.action != DONE:
-        problems.append(
-            {"code": "not_joined", "what": f"{step.action}: {step.why}", "where": me.hostname, "fix": step.fix}
-        )
+        what = f"{step.action}: {step.why}"
+        problems.append({"code": "not_joined", "what": what, "where": me.hostname, "fix": step.fix, "reason": step.why})
 
 
 def _try(problems: list[Failure], look: Callable[[], T]) -> T | None:

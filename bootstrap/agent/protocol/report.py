@@ -48,6 +48,7 @@ class Failure(TypedDict):
     what: str
     where: str
     fix: str
+    reason: NotRequired[str]  # with the code `not_joined`: `what` without the agent's next step
 
 
 class DiskSpace(TypedDict):
@@ -240,9 +241,13 @@ def parse_report(answer: Mapping[str, Any]) -> Report:
     """The report with all its keys, whichever release has written it."""
     control = parse_control(answer["control"]) if answer.get("control") else None
     swarm = _parse_swarm(answer["swarm"]) if answer.get("swarm") else None
-    return cast(
-        "Report", {"ipsec": None, "now": None, "quorum_lost_s": None, **answer, "control": control, "swarm": swarm}
-    )
+    parsed = {"control": control, "swarm": swarm, "problems": list(map(_parse_problem, answer.get("problems", ())))}
+    return cast("Report", {"ipsec": None, "now": None, "quorum_lost_s": None, **answer, **parsed})
+
+
+def _parse_problem(problem: dict[str, str]) -> dict[str, str]:
+    """Earlier releases report why a node has not joined only in the text `STEP: REASON`."""
+    return {"reason": problem["what"].partition(": ")[2], **problem} if problem["code"] == "not_joined" else problem
 
 
 def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:

@@ -94,9 +94,8 @@ def find_cause(agent: Agent, fix: str = "") -> Cause | None:
         return None  # the managers' message is used instead
     if document["state"] == "locked":
         fix = ""  # the agent's own advice: to enter the unlock key
-    reason = next((problem for problem in document["problems"] if problem["code"] == "not_joined"), None)
-    # The text before the colon is the name of the agent's next step.
-    return (str(reason["what"]).partition(": ")[2], fix or str(reason["fix"] or "")) if reason else None
+    found = next((problem for problem in document["problems"] if problem["code"] == "not_joined"), None)
+    return (found["reason"], fix or str(found["fix"] or "")) if found else None
 
 
 def add_causes(

@@ -31,7 +31,7 @@ from bootstrap.providers.ssh.swarm_status import MemberRunner, SwarmStatus
 from bootstrap.remote.background import ask_all, in_background
 from bootstrap.remote.connections import Connections
 from bootstrap.remote.runner import Runner
-from bootstrap.remote.ssh import SshRunner
+from bootstrap.remote.ssh import SshRunner, SudoPasswordError
 
 ADOPT = "adopt"  # a value of Cluster.foreign: manage the swarm that the hosts are in
 TAKE_OUT = "leave"  # a value of Cluster.foreign: remove the hosts from that swarm
@@ -403,4 +403,4 @@ def _without_other_machine(host: HostState) -> HostState:
 
 
 def _wants_password(host: HostState) -> bool:
-    return host.error is not None and host.error.code == "not_root" and "password" in host.error.what
+    return isinstance(host.error, SudoPasswordError)

@@ -131,7 +131,13 @@ def test_a_machine_that_has_not_joined_reports_the_reason(cluster: Cluster) -> N
     extra = cluster.boot("manager")
     problems = report(extra.context, "abc")["problems"]
     assert problems == [
-        {"code": "not_joined", "what": "wait: all 3 manager seats are taken", "where": "prod-5", "fix": steps._ALL_LOST}
+        {
+            "code": "not_joined",
+            "what": "wait: all 3 manager seats are taken",
+            "where": "prod-5",
+            "fix": steps._ALL_LOST,
+            "reason": "all 3 manager seats are taken",
+        }
     ]
 
 

@@ -24,6 +24,7 @@ from bootstrap.providers.ssh.control import FleetStore, create_control
 from bootstrap.providers.ssh.fleet import Fleet
 from bootstrap.providers.ssh.swarm_status import STATUS_COMMAND
 from bootstrap.remote.runner import Result
+from bootstrap.remote.ssh import SudoPasswordError
 from tests.fakes.cluster import cluster
 from tests.fakes.report import report
 from tests.providers.ssh.answers import Answers, seen
@@ -231,7 +232,7 @@ def test_the_swarm_is_asked_again_after_the_question_for_the_sudo_password(
 
     def answer(password: Secret | None, target: SshTarget, argv: Sequence[str], stdin: str) -> Result:
         if password is None:
-            raise BootstrapError("sudo: a password is required", where=target.address, code="not_root")
+            raise SudoPasswordError("sudo: a password is required", where=target.address, code="not_root")
         return world.run(target, argv, stdin)
 
     monkeypatch.setattr(fleet, "runner", lambda target: Answers(partial(answer, fleet.password), target))
