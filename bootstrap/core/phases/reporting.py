@@ -11,6 +11,7 @@ from bootstrap.core.health.unapplied import UNAPPLIED_CODES
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
 from bootstrap.core.wait.release import Release
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 
 
@@ -24,6 +25,14 @@ def warn_of_unapplied(console: Console, *applied: Plan) -> None:
     notes = (note for plan in applied for note in plan.notes if note["code"] in UNAPPLIED_CODES)
     for warning in dict.fromkeys(f"warning: {note['message']}; {note['fix']}" for note in notes):
         console.say(warning, level="warning")
+
+
+def warn_of_unrestored(console: Console, cluster: Cluster) -> None:
+    """After `--inherit-backups`: services also run on empty volumes, so a healthy cluster may still lack data."""
+    if cluster.data_backups and cluster.data_backups.inherits:
+        what = "no data was restored, so volumes that were lost with their machines are empty"
+        fix = f"list the backups with `bootstrap backups {cluster.file}`, and restore one from before the loss"
+        console.say(f"warning: {what}; {fix} with `bootstrap restore {cluster.file} NAME --at ID`", level="warning")
 
 
 def report_failed_tasks(

@@ -20,7 +20,7 @@ from bootstrap.core.phases.applying import (
 from bootstrap.core.phases.confirming import confirm_plan, make_plan, require_possible
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.leftovers import report_leftovers
-from bootstrap.core.phases.reporting import report_versions, warn_of_unapplied
+from bootstrap.core.phases.reporting import report_versions, warn_of_unapplied, warn_of_unrestored
 from bootstrap.core.phases.waiting import wait_for_swarm, wait_until_healthy
 from bootstrap.core.plan.stacks import detach_stacks, list_deployed
 from bootstrap.core.session import Session
@@ -64,6 +64,7 @@ def up(session: Session, console: Console, *, build: bool = True, wait: bool = T
     console.show_status(status)
     report_versions(console, release)
     warn_of_unapplied(console, plan, applied)
+    warn_of_unrestored(console, session.cluster)
 
 
 def prepare(session: Session, console: Console, *, build: bool, wait: bool) -> Session:

@@ -13,6 +13,7 @@ from bootstrap.model.cluster import Network, Size, Stack, SwarmSettings
 from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.view import Silence
 from tests.cli.conftest import document
+from tests.core.backed_up import BACKUPS, backed_up, with_backups
 from tests.core.formed import after, change, formed
 from tests.fakes.machine_report import machine_state
 from tests.fakes.provider import FakeProvider
@@ -273,3 +274,10 @@ def test_up_says_that_encrypted_networks_need_ipsec(cluster, ipsec):
     cluster.write(networks=(Network("safe", encrypted=True),))
 
     assert ("encrypted networks carry no packets between nodes: safe" in cluster.run("up", "--yes").stdout) != ipsec
+
+
+@pytest.mark.parametrize("inherits", [False, True])
+def test_up_warns_that_inherited_backups_are_not_restored(cluster, monkeypatch, inherits):
+    cluster.session = with_backups(backed_up(monkeypatch)[0], replace(BACKUPS, inherits=inherits))
+
+    assert ("warning: no data was restored" in cluster.run("up", "--yes").stderr) == inherits
