@@ -69,7 +69,7 @@ def summarize_nodes(document: Status) -> str:
     """The end of the headline: `3 managers, can lose 1; 2 workers; engine 26.1.5`."""
     nodes, quorum = document["nodes"], document["quorum"]
     if not nodes:
-        return "no swarm yet" if document["swarm_id"] is None else "no manager responds, so the nodes are unknown"
+        return "no swarm yet" if document["swarm_id"] is None else "the nodes are unknown"
     engines = ", ".join(sorted({node["engine"] for node in nodes if node["engine"]}))
     unnoticed = sum(node["reachability"] == "reachable" and _state_of(node)[1] == "" for node in nodes)
     left = max(0, quorum["can_lose"] - unnoticed)

@@ -126,9 +126,14 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
     if source == NEWEST_BACKUP and known:
         source, file = known[-1], Path()
     if not file.is_file() and source not in stored:
-        last = ", ".join(reversed(known[-5:])) or "none"
+        last = ", ".join(reversed(known[-5:]))
+        choice = (
+            f"use a file, or a name; the newest ones are: {last}"
+            if last
+            else "use a file: this cluster has stored none"
+        )
         former = f"; {len(stored)} are of earlier clusters of this name" if stored and not known else ""
-        what, fix = f"there is no backup '{source}'", f"use a file, or a name; the newest ones are: {last}{former}"
+        what, fix = f"there is no backup '{source}'", choice + former
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="no_backup")
     content = file.read_bytes() if file.is_file() else session.provider.read_backup(source)
     described = describe_backup(content, source)
