@@ -61,7 +61,7 @@ def command(
 def _restore(run: Run, session: Session, at: str | None, *, keep_going: bool, build: bool) -> int:
     """Returns the exit code. The errors of the dumps are shown even if a later step fails."""
     from bootstrap.cli.show.backups import format_accounts, format_skipped  # noqa: PLC0415 - not always needed
-    from bootstrap.core.phases.restore import Loading, up_with_data  # noqa: PLC0415 - likewise
+    from bootstrap.core.phases.up_with_data import Loading, up_with_data  # noqa: PLC0415 - likewise
 
     loading = Loading(at, keep_going)
     try:
