@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.cli.nodes import find_node, refuse_unknown
+from bootstrap.core.lookup import find_node, refuse_unknown
 from bootstrap.core.session import Session
 from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.errors import BootstrapError

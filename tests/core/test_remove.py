@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.lookup import find_member_or_place
 from bootstrap.core.operations.remove import remove
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError

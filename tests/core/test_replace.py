@@ -8,7 +8,7 @@ from dataclasses import replace as changed
 import pytest
 
 from bootstrap import checkpoint
-from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.lookup import find_member_or_place
 from bootstrap.core.operations.replace import ReplaceEvents, end_replacement, replace
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.lookup import find_member_or_place
 from bootstrap.core.operations.remove import plan_for
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import OutdatedMember, find_successors, roll

@@ -6,7 +6,7 @@ from dataclasses import replace as changed
 
 import pytest
 
-from bootstrap.cli.nodes import find_member_or_place
+from bootstrap.core.lookup import find_member_or_place
 from bootstrap.core.operations.remove import plan_for
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.successors import end_enlargement

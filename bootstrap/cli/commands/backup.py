@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 import os
-from contextlib import nullcontext
 from pathlib import Path
 
 import click
 from click.core import ParameterSource
 
 from bootstrap.agent.guard import survives_stop
-from bootstrap.agent.protocol.backups import Result
-from bootstrap.cli.new_file import new_file
+from bootstrap.cli.console import RunConsole
 from bootstrap.cli.options import complete_backed_up, file_and_optional, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import backups as show
-from bootstrap.cli.show.progress import Progress
 from bootstrap.core.operations import data
-from bootstrap.core.operations.backup import back_up, choose_manager, record_kept
-from bootstrap.core.operations.tasks import list_closed_ports, list_interruptions, spread_after
+from bootstrap.core.phases.backup import back_up_data, back_up_swarm
 from bootstrap.core.session import Session
-from bootstrap.core.trail import noted
-from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
-from bootstrap.swarm.moves import Absence
+from bootstrap.errors import EXIT_FAILED, UsageError
 
 
 @verb(examples=["bootstrap backup prod.yml", "bootstrap backup prod.yml --to /backups/",
@@ -50,60 +44,33 @@ def command(run: Run, file: Path, name: str | None, to: str | None, *, is_data: 
         is_typed = click.get_current_context().get_parameter_source("file") is ParameterSource.COMMANDLINE
         if name is None and is_typed:
             file, name = file_and_optional([str(file)], "NAME")
-        return _back_up_data(run, file, name, accept=accept_size)
+        return _run_data_backup(run, file, name, accept=accept_size)
     if accept_size or name is not None:
         raise click.UsageError("--accept-size needs --data" if accept_size else f"unexpected argument '{name}'")
-    _back_up_swarm(run, file, to)
+    _run_swarm_backup(run, file, to)
     return 0
 
 
-def _back_up_data(run: Run, file: Path, name: str | None, *, accept: bool) -> int:
+def _run_data_backup(run: Run, file: Path, name: str | None, *, accept: bool) -> int:
     session = run.open(file)
-    items, results = data.select_items(session.cluster, name), dict[str, Result]()
+    items = data.select_items(session.cluster, name)
     run.resume_with("backup", file, *filter(None, [name]))
-    stops = any(item["stop"] for item in items.values())  # a deployment must not overlap with that
-    with session.lock("backup --data", run.lock_timeout) if stops else nullcontext(), Progress(run) as progress:
-        progress.follow(data.back_up(session, list(items), results, accept=accept))
+    results = back_up_data(session, RunConsole(run), items, accept=accept)
     entries = [show.describe_result(key, result, session.cluster.file) for key, result in results.items()]
     run.emit({"cluster": session.cluster.name, "backups": entries}, "\n".join(map(show.format_result, entries)))
     return EXIT_FAILED if any(entry["error"] for entry in entries) else 0
 
 
-def _back_up_swarm(run: Run, file: Path, to: str | None) -> None:
+def _run_swarm_backup(run: Run, file: Path, to: str | None) -> None:
     run.resume_with("backup", file)
     session = run.open(file)
     target = _find_target(session, to)
     if not survives_stop(session.cluster.managers.size.desired):
         run.need_consent()
-    with session.lock("backup", run.lock_timeout):  # `roll` may be stopping another engine
-        place = choose_manager(session)
-        absence = Absence([{"id": place.node_id, "hostname": place.manager.hostname}], restart=True)
-        lines = [place.effect, *list_interruptions(session, [absence] if place.tasks else [])]
-        lines += list_closed_ports(session, [place.manager.hostname])
-        run.say("\n".join(lines), level="question" if place.downtime and not run.yes else "info")
-        if place.downtime:
-            run.confirm("make the backup?")
-        with noted(session.provider, "backup", place.manager.hostname):
-            backup, content = back_up(session, place, read=target is not None)
-            path = target / f"{backup['name']}.tar" if target and target.is_dir() else target
-            if path is not None:
-                _write(path, content)
-                if session.cluster.by_hosts and not session.cluster.backup.folder:
-                    record_kept(session, backup, len(content))
-        if place.tasks:
-            _spread_again(run, session)
+    backup, path = back_up_swarm(session, RunConsole(run), target)
     document = {key: backup[key] for key in ("name", "created", "node", "engine", "epoch")}
     where = f", and written to {path}" if path else ""
     run.emit({**document, "file": str(path) if path else None}, f"backup {backup['name']} is saved{where}")
-
-
-def _spread_again(run: Run, session: Session) -> None:
-    """The backup is saved, so a failure here is only a warning."""
-    try:
-        with Progress(run) as progress:
-            progress.follow(spread_after(session, "`backup`", pools=[session.cluster.managers.name]))
-    except BootstrapError as error:
-        run.say(f"the tasks were not spread again: {error.what}", level="warning")
 
 
 def _find_target(session: Session, to: str | None) -> Path | None:
@@ -120,13 +87,3 @@ def _find_target(session: Session, to: str | None) -> Path | None:
     if not os.access(folder, os.W_OK | os.X_OK):
         raise UsageError("cannot write to this directory", where=str(folder), fix="choose another one with --to")
     return target
-
-
-def _write(path: Path, content: bytes) -> None:
-    """Write the backup to a new file. BootstrapError if that fails."""
-    try:
-        with new_file(path) as file:
-            file.write(content)
-    except OSError as error:
-        what = f"the backup cannot be written to this file: {error.strerror}"
-        raise BootstrapError(what, where=str(path), fix="run the command again with another `--to`") from error

@@ -8,9 +8,9 @@ from pathlib import Path
 import click
 
 from bootstrap.cli.attach import run_on_machine
-from bootstrap.cli.nodes import find_leader_machine
 from bootstrap.cli.options import default_file, is_file, verb, words_after_dashes
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_leader_machine
 from bootstrap.errors import UsageError
 from bootstrap.remote.runner import Terminal
 

@@ -24,12 +24,12 @@ from bootstrap.agent.protocol.control import stored_form
 from bootstrap.agent.protocol.names import AGENT_CONFIG
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.cli.commands.logs import BOOT_LOGS, JOIN_LOGS
-from bootstrap.cli.new_file import new_file
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.show.plan import plain
 from bootstrap.core.log_output import REDACTED, redact
+from bootstrap.core.new_file import new_file
 from bootstrap.core.session import Session
 from bootstrap.core.trail import read_trail
 from bootstrap.errors import BootstrapError, UsageError

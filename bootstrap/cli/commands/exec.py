@@ -12,10 +12,10 @@ from typing import Any
 import click
 
 from bootstrap.cli import errors
-from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import command_after_dashes, file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.signals import Signals
+from bootstrap.core.lookup import find_pool
 from bootstrap.core.session import Session, no_cluster_error
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from bootstrap.cli.nodes import find_machine
 from bootstrap.cli.options import default_file, file_and, global_options, is_file, verb, words_argument
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_machine
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import click
 
-from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_pool
 from bootstrap.core.operations.scripts import render_scripts
 from bootstrap.inventory.providers import provider_named
 from bootstrap.model.cluster import MANAGERS

@@ -5,7 +5,6 @@ from __future__ import annotations
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.nodes import find_member_to_change, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.core.phases.replace import replace_node
@@ -26,8 +25,7 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     session = run.open(file)  # reads and checks the inventory
     run.need_consent()
     run.resume_with("replace", file, word)
-    refuse_unknown(session, word)
-    result = replace_node(session, RunConsole(run), word, file=file, find_member=find_member_to_change)
+    result = replace_node(session, RunConsole(run), word, file=file)
     document = {"node": result.name, "id": result.node_id, "instance": result.instance, "replaced": result.old_instance}
     successor = f", now {result.instance}" if result.instance else ""
     run.emit(document, f"{result.name}: replaced{successor}")

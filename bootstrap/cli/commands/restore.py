@@ -3,35 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
 import click
 
-from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.backups import (
-    KEEP_ANONYMOUS,
-    RESTORE,
-    TEST,
-    VOLUME,
-    BackupsReport,
-    Request,
-    Restoration,
-    Result,
-    Snapshot,
-    Users,
-)
+from bootstrap.agent.protocol.backups import RESTORE, VOLUME, Request
+from bootstrap.cli.console import RunConsole
 from bootstrap.cli.options import Moment, file_and, file_and_optional, option, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.backups import describe_snapshot, format_accounts, format_skipped
-from bootstrap.cli.show.progress import Progress
-from bootstrap.core.operations import data, download
-from bootstrap.core.operations.tasks import wait_for_tasks
+from bootstrap.core.operations import data
+from bootstrap.core.phases.restore import Restored, abort_restore, download_backup, load_in_trial, restore_data
 from bootstrap.core.session import Session
-from bootstrap.errors import EXIT_FAILED, BootstrapError, UsageError
-from bootstrap.swarm.view import View
+from bootstrap.errors import EXIT_FAILED, UsageError
 
 _VOLUME_NAME = re.compile("[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}")
 # The options that choose what the command does, each with the others that it accepts.
@@ -123,132 +109,34 @@ def _build_request(session: Session, name: str, given: Mapping[str, Any]) -> Req
 
 
 def _test(run: Run, session: Session, name: str, given: Mapping[str, Any]) -> None:
-    agent, _, _ = asked = data.ask_manager(session, [name])
-    data.require_new_agents(session.cluster, asked, name, "test a backup")
-    listing = data.list_in_cluster(agent)
-    snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], given["at"])
-    run.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
-    with Progress(run) as progress:
-        progress.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))
+    snapshot = load_in_trial(session, RunConsole(run), name, at=given["at"])
     document = {"cluster": session.cluster.name, "tested": describe_snapshot(snapshot)}
     run.emit(document, f"{name}: backup {snapshot['id']} has loaded without an error")
 
 
 def _download(run: Run, session: Session, name: str, given: Mapping[str, Any]) -> None:
-    item, only = data.select_items(session.cluster, name)[name], given["only"]
-    source = download.find_source(name, item["kind"], only)
-    target = download.find_target(given["download"], source)
-    download.require_restic()
-    listing = data.list_anywhere(session)
-    snapshot = data.choose(listing, name, item, given["at"])
-    run.say(f"downloading from backup {snapshot['id']} ({data.describe(snapshot, listing)})")
-    download.download(session.cluster, snapshot, source, target)
+    only = given["only"]
+    snapshot, target = download_backup(session, RunConsole(run), name, given["download"], at=given["at"], only=only)
     document = {"cluster": session.cluster.name, "downloaded": describe_snapshot(snapshot), "file": str(target)}
     run.emit(document, f"{name}: {only or 'the backup'} is saved as {target}")
 
 
 def _restore(run: Run, session: Session, request: Request, *, is_confirmed: bool) -> int:
-    name, into, results = request["name"], request["into"], list[Result]()
-    with session.locked(f"restore {name}", run.lock_timeout):
-        agent, report, view = asked = data.ask_manager(session, [name])
-        users = Users(services=[], others=[], ports=[]) if into else agent.call(verbs.LIST_USERS, name)
-        _require_agents(session, asked, request, users)
-        if not data.has_same_entry(session.cluster, report, name):
-            run.say(f"the inventory's changes to {name} have no effect until `bootstrap up FILE`", level="warning")
-        begun = _find_begun(report, request)
-        continues = begun is not None and begun is report["restoration"]
-        listing = data.list_in_cluster(agent)
-        at = request["at"] or _find_earlier_choice(begun, listing["snapshots"], continues=continues)
-        snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
-        is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
-        saves = request["save"] and not (begun and continues and begun["touched"])
-        request = {**request, **data.request_load(RESTORE, snapshot), "save": saves}
-        if is_done:
-            run.say("this restore has succeeded after its command was interrupted; run the command again to repeat it")
-        else:
-            described, stops = data.describe(snapshot, listing), _describe_users(view, users, request)
-            effect = _describe_effect(request, snapshot, described, stops, continues=continues)
-            run.say(effect, level="info" if is_confirmed or into else "question")
-            if not (is_confirmed or into):
-                run.confirm_by_name(session.cluster.name)
-        with Progress(run) as progress:
-            progress.follow(data.load(session, agent, request, results.append))
-        if users["services"]:
-            _await_services(run, session)
-        _report(run, session, request, snapshot, results[0], is_done=is_done)
-        run.resume = ""
-        with suppress(BootstrapError):  # then the next command only reports this restore, and says so
-            data.ask_manager(session).agent.call(verbs.END_REPORT)  # the first one may have failed meanwhile
-    return EXIT_FAILED if results[0].get("skipped") else 0
+    confirm = partial(_confirm_effect, run, session, is_confirmed=is_confirmed)
+    show_result = partial(_report, run, session, request)
+    result = restore_data(session, RunConsole(run), request, confirm=confirm, show_result=show_result)
+    return EXIT_FAILED if result.get("skipped") else 0
 
 
-def _require_agents(session: Session, asked: data.Asked, request: Request, users: Users) -> None:
-    require = partial(data.require_new_agents, session.cluster, asked, request["name"])
-    if request["test"] or request["keep_going"]:
-        require("test a backup", ", or add --skip-test" * request["test"])
-    if users["services"] and not request["delete_anonymous"]:
-        require("find the anonymous volumes that a stop would delete", ", or add --delete-anonymous")
+def _confirm_effect(run: Run, session: Session, effect: str, *, is_confirmed: bool) -> None:
+    """Print the effect, and ask for the cluster's name unless --confirm gave it."""
+    run.say(effect, level="info" if is_confirmed else "question")
+    if not is_confirmed:
+        run.confirm_by_name(session.cluster.name)
 
 
-def _describe_users(view: View, users: Users, request: Request) -> list[str]:
-    """Raises BootstrapError if a stop would delete an anonymous volume. The leader checks that again after the trial."""
-    services, states = users["services"], view.swarm["machines"].values()
-    paths = {service: path for state in states for service, path in (state.get("anonymous") or {}).items()}
-    losses = [f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths]
-    if losses and not request["delete_anonymous"]:
-        what = f"nothing is restored, because {', and '.join(losses)}"
-        raise BootstrapError(what, where=request["name"], fix=KEEP_ANONYMOUS, code="anonymous_volume")
-    others = [*users["others"], *(f"clients of its published port {port}" for port in users["ports"])]
-    return [
-        f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
-        *losses,
-        *[f"these are not stopped, and must not write meanwhile: {', '.join(others)}"] * bool(others),
-    ]
-
-
-def _find_begun(report: BackupsReport, request: Request) -> Restoration | None:
-    """The restore of an earlier command with the same target."""
-    if report["missing"]:
-        what, fix = "the data of this cluster is not restored yet", "run `bootstrap up FILE --restore` again"
-        raise BootstrapError(what, where=request["name"], fix=fix, code="restore_unfinished")
-    earlier = report["restoration"] or report["unreported"]
-    return earlier if earlier and (earlier["name"], earlier["into"]) == (request["name"], request["into"]) else None
-
-
-def _find_earlier_choice(begun: Restoration | None, listed: Sequence[Snapshot], *, continues: bool) -> str | None:
-    """The snapshot of an interrupted command, if this one must use it instead of the newest."""
-    if begun is None:
-        return None
-    is_listed = any(snapshot["id"] == begun["snapshot"] for snapshot in listed)
-    return begun["snapshot"] if continues or (is_listed and not begun["at"]) else None
-
-
-def _await_services(run: Run, session: Session) -> None:
-    """The data is restored, so a failure here is only a warning."""
-    try:
-        with Progress(run) as progress:
-            progress.follow(wait_for_tasks(session))
-    except BootstrapError as error:
-        run.say(f"not all services run again: {error.what}; {error.fix}", level="warning")
-
-
-def _describe_effect(
-    request: Request, snapshot: Snapshot, described: str, stops: Sequence[str], *, continues: bool
-) -> str:
-    backup = f"backup {snapshot['id']} ({described}, {snapshot['state']})"
-    if request["into"]:
-        return f"{backup} will be restored into the volume {request['into']}"
-    target = "all files of the volume" if snapshot["kind"] == VOLUME else "the databases of the service"
-    return "\n".join([
-        *["continuing an unfinished restore"] * continues,
-        f"{backup} will overwrite {target} {request['name']}",
-        *["nothing is changed unless it first loads in a trial"] * request["test"],
-        *stops,
-        *([] if continues else ["the present state is saved first" if request["save"] else "the present state is not saved"]),
-    ])  # fmt: skip
-
-
-def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, result: Result, *, is_done: bool) -> None:
+def _report(run: Run, session: Session, request: Request, restored: Restored) -> None:
+    snapshot, result, is_done = restored
     name, saved, skipped = request["name"], result["snapshot"], result.get("skipped", [])
     accounts = result.get("accounts", [])
     document = {
@@ -266,33 +154,11 @@ def _report(run: Run, session: Session, request: Request, snapshot: Snapshot, re
         undo = f"bootstrap restore {session.cluster.file} {name} --at {saved['id']}"
         text += ("\n" if skipped else "; ") + f"the replaced data is in a new backup, which `{undo}` restores"
     run.emit(document, text)
+    run.resume = ""  # from here on, the same command could restore a second time
 
 
 def _abort(run: Run, session: Session, name: str | None, *, is_confirmed: bool) -> None:
-    with session.locked("restore --abort", run.lock_timeout):
-        view = session.ask()
-        unfinished = _describe_unfinished(view.swarm["backups"], name)
-        if unfinished:
-            run.say(unfinished, level="info" if is_confirmed else "question")
-            if not is_confirmed:
-                run.confirm_by_name(session.cluster.name)
-            view.current_agent.call(verbs.ABORT_RESTORE)
-    text = "the restore is aborted" if unfinished else "no restore is unfinished"
-    run.emit({"cluster": session.cluster.name, "aborted": bool(unfinished)}, text)
-
-
-def _describe_unfinished(report: BackupsReport | None, name: str | None) -> str:
-    """Raises BootstrapError if it is the restore of another name."""
-    names = report and (report["missing"] or [one["name"] for one in [report["restoration"]] if one])
-    if name and names and name not in names:
-        what, fix = f"the unfinished restore is that of {', '.join(names)}", "leave out the name to abort that one"
-        raise BootstrapError(what, where=name, fix=fix, code="restore_unfinished")
-    if report and report["missing"]:
-        return f"`up --inherit-backups` will then deploy the stacks without the data of {', '.join(report['missing'])}"
-    if report and (restoration := report["restoration"]):
-        is_partial = restoration["touched"] and not restoration["into"]
-        return (
-            f"the restore of {restoration['name']} will end"
-            + ", and its services will start on incomplete data; its next backups count as suspect" * is_partial
-        )
-    return ""
+    confirm = partial(_confirm_effect, run, session, is_confirmed=is_confirmed)
+    aborted = abort_restore(session, RunConsole(run), name, confirm=confirm)
+    text = "the restore is aborted" if aborted else "no restore is unfinished"
+    run.emit({"cluster": session.cluster.name, "aborted": aborted}, text)

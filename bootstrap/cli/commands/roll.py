@@ -9,9 +9,9 @@ from typing import Any
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_pool
 from bootstrap.core.operations.in_place import InPlace
 from bootstrap.core.operations.roll import Renewer, Step
 from bootstrap.core.phases.renewing import choose_renewer, describe_steps

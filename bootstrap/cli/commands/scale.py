@@ -9,9 +9,9 @@ from pathlib import Path
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.nodes import find_pool
 from bootstrap.cli.options import file_and, option, verb, words_argument
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_pool
 from bootstrap.core.phases.scale import scale_group, scale_inventory
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError

@@ -10,7 +10,6 @@ from click.core import ParameterSource
 
 from bootstrap.cli.attach import run_on_machine
 from bootstrap.cli.containers import find_container, find_shell
-from bootstrap.cli.nodes import find_machine
 from bootstrap.cli.options import (
     command_after_dashes,
     file_and,
@@ -21,6 +20,7 @@ from bootstrap.cli.options import (
     words_argument,
 )
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_machine
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.providers.base import Instance

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from bootstrap.cli.nodes import find_node, refuse_unknown
 from bootstrap.cli.options import file_and, verb, words_argument
 from bootstrap.cli.run import Run
+from bootstrap.core.lookup import find_node, refuse_unknown
 
 
 @verb(examples=["bootstrap undrain prod.yml prod-web-1"])

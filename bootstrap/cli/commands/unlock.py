@@ -3,30 +3,16 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from functools import partial
 
 import click
 
-from bootstrap.agent.protocol import verbs
-from bootstrap.agent.protocol.requests import Unlock
-from bootstrap.cli.nodes import find_machine
+from bootstrap.cli.console import RunConsole
 from bootstrap.cli.options import complete_words, file_and_optional, verb
 from bootstrap.cli.run import Run
-from bootstrap.core.operations.recovery import NO_KEY
-from bootstrap.core.session import Session
-from bootstrap.core.trail import noted
-from bootstrap.errors import BootstrapError, FailedTogether
-from bootstrap.model.cluster import Role
+from bootstrap.core.phases.unlock import unlock_managers
+from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import Instance
-from bootstrap.remote.agent import Agent
-
-UNLOCK_TIMEOUT = 300.0  # seconds: several keys may be tried, and over SSH a command of the user loads them
-UNLOCKED = "unlocked"
-NOT_LOCKED = "was not locked"
 
 
 @verb(examples=["bootstrap unlock prod.yml", "pass swarm/prod | bootstrap unlock prod.yml"])
@@ -41,78 +27,12 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     """
     file, node = file_and_optional(words, "NODE")
     session = run.open(file)
-    machines = _choose_managers(session, node)
-    with noted(session.provider, "unlock", node) as step:
-        results = _unlock(session, machines, None)
-        if (locked := _without_key(machines, results)) and (key := _find_key(session, locked)):
-            results |= _unlock(session, locked, key)
-        if locked := _without_key(machines, results):  # one that was off during a rotation needs an earlier key
-            for machine in locked:
-                run.say(str(results[machine.hostname]), level="warning")
-            results |= _unlock(session, locked, read_key(run))
-        if errors := [result for result in results.values() if isinstance(result, BootstrapError)]:
-            raise errors[0] if len(errors) == 1 else FailedTogether(tuple(errors))
-        step.idle = UNLOCKED not in results.values()
-    nodes = [{"node": name, "unlocked": result == UNLOCKED} for name, result in results.items()]
-    text = "\n".join(f"{name}: {result}" for name, result in results.items())
+    results = unlock_managers(session, RunConsole(run), node, read_key=partial(read_key, run))
+    nodes = [{"node": name, "unlocked": was_locked} for name, was_locked in results.items()]
+    text = "\n".join(
+        f"{name}: {'unlocked' if was_locked else 'was not locked'}" for name, was_locked in results.items()
+    )
     run.emit({"cluster": session.cluster.name, "nodes": nodes}, text)
-
-
-def _choose_managers(session: Session, node: str | None) -> Sequence[Instance]:
-    if node is not None:
-        return [find_machine(session, node)]
-    managers = [host for host in session.provider.instances() if host.role is Role.MANAGER and host.state == "running"]
-    if not managers:
-        fix = f"run `bootstrap up {session.cluster.file}`"
-        raise BootstrapError("no manager is running", where=session.cluster.name, fix=fix, code="no_node")
-    return managers
-
-
-def _unlock(session: Session, machines: Iterable[Instance], key: Secret | None) -> dict[str, str | BootstrapError]:
-    """Unlock these engines at the same time, since each of them answers only when there is a quorum."""
-    agents, refused = list[Agent](), dict[str, str | BootstrapError]()
-    for machine in machines:
-        try:
-            agents.append(Agent(session.provider.runner(machine), machine.hostname))
-        except BootstrapError as error:  # over SSH, another machine can have its address now
-            refused[machine.hostname] = error
-    with ThreadPoolExecutor(len(agents) or 1) as threads:
-        try:
-            results = list(threads.map(partial(_unlock_one, key), agents))
-        except KeyboardInterrupt:
-            for agent in agents:  # otherwise Ctrl-C would have no effect for minutes
-                agent.stop()
-            raise
-    return refused | dict(zip((agent.where for agent in agents), results, strict=True))
-
-
-def _without_key(machines: Sequence[Instance], results: dict[str, str | BootstrapError]) -> list[Instance]:
-    """The managers that none of the tried keys has unlocked."""
-    return [machine for machine in machines if getattr(results[machine.hostname], "code", "") in NO_KEY]
-
-
-def _unlock_one(key: Secret | None, agent: Agent) -> str | BootstrapError:
-    document = Unlock(key=key.reveal() if key else "")
-    try:
-        answer = agent.call_or_send(verbs.UNLOCK, document=document, timeout=UNLOCK_TIMEOUT)
-    except BootstrapError as error:
-        return error
-    return UNLOCKED if answer["unlocked"] else NOT_LOCKED
-
-
-def _find_key(session: Session, locked: Sequence[Instance]) -> Secret | None:
-    """The key from a manager that is not locked, on existing hosts, where nothing else may have stored it.
-
-    Clouds are not asked: the managers store the key there, and Systems Manager would keep the command's output.
-    """
-    others = _choose_managers(session, None) if session.cluster.by_hosts else ()
-    for machine in others:
-        if machine not in locked:
-            with suppress(BootstrapError):
-                answer = session.provider.runner(machine).run(["docker", "swarm", "unlock-key", "--quiet"])
-                if answer.code == 0 and answer.stdout.strip():
-                    return Secret(answer.stdout.strip())
-    return None
 
 
 def read_key(run: Run) -> Secret:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.core.events import Event
+from bootstrap.core.lookup import find_member_to_change, refuse_unknown
 from bootstrap.core.operations.remove import Member, describe_removal
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import keep_availability
@@ -33,15 +34,14 @@ class Replacement(NamedTuple):
     old_instance: str | None
 
 
-def replace_node(
-    session: Session, console: Console, word: str, *, file: Path, find_member: Callable[[Session, str], Member]
-) -> Replacement:
+def replace_node(session: Session, console: Console, word: str, *, file: Path) -> Replacement:
     """Replace the node that `word` names, then spread the tasks.
 
-    `find_member` looks up `word` once the lock is taken. `file` is the inventory in the command that continues this run.
+    `file` is the inventory in the command that continues this run.
     """
+    refuse_unknown(session, word)
     with session.locked(f"replace {word}", console.lock_timeout, word):
-        member = find_member(session, word)
+        member = find_member_to_change(session, word)
         events = replace(session, member, parallel=console.parallel)  # raises here if the node cannot be replaced now
         predecessor, enlarges = find_predecessor(session, member), needs_successors(session, [member])
         old = predecessor or (member.instance.id if member.instance else None)

@@ -113,7 +113,7 @@ def test_a_backup_that_was_not_written_is_not_published(
     def full(*_: object) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr("bootstrap.cli.commands.backup.os.fdopen", full)
+    monkeypatch.setattr("bootstrap.core.new_file.os.fdopen", full)
 
     result = speaker(listed(pair[0]))("backup", "prod.yml", "--to", str(tmp_path / "x.tar"))
 

@@ -181,7 +181,7 @@ def test_a_manager_that_was_off_during_a_rotation_needs_an_earlier_key(
     """The other managers only have the present one, so the user enters it."""
     session, swarm = pair
     swarm.locked, swarm.stored = {"prod-managers-a-1"}, ""
-    monkeypatch.setattr("bootstrap.cli.commands.unlock._find_key", lambda *_: Secret("SWMKEY-1-present"))
+    monkeypatch.setattr("bootstrap.core.phases.unlock._find_key", lambda *_: Secret("SWMKEY-1-present"))
 
     result = say(session, "unlock", "prod.yml", answer=f"{KEY}\n")
 

@@ -1,0 +1,34 @@
+"""The phases of `drain`."""
+
+from __future__ import annotations
+
+from bootstrap.agent.protocol.status import NodeStatus
+from bootstrap.core.lookup import find_node, refuse_unknown
+from bootstrap.core.operations.tasks import list_interruptions
+from bootstrap.core.phases.console import Console
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.swarm.moves import Absence
+from bootstrap.swarm.volumes import Fate
+
+
+def drain_node(session: Session, console: Console, word: str) -> NodeStatus:
+    """Drain the node that `word` names. Returns its status from before the drain."""
+    refuse_unknown(session, word)
+    with session.locked(f"drain {word}", console.lock_timeout, word):
+        node = find_node(session, word)
+        pool = session.cluster.pool(str(node["pool"])) or session.cluster.managers
+        for line in (*session.describe_volumes([node], Fate.STAYS), *list_interruptions(session, [Absence([node])])):
+            console.say(line, level="warning")
+        try:
+            session.drain(node["id"], pool.timeouts.drain)
+        except BootstrapError as error:
+            if error.code in {"drain_timeout", "unconfirmed", "unreached"}:
+                error.fix = f"{error.fix}; it stays drained until {format_undrain(session, node)}"
+            raise
+    return node
+
+
+def format_undrain(session: Session, node: NodeStatus) -> str:
+    """The command that ends the drain, in backticks."""
+    return f"`bootstrap undrain {session.cluster.file} {node['hostname']}`"

@@ -1,0 +1,215 @@
+"""The phases of `restore` and of its modes --only-test, --download and --abort. For `up --restore`, see up_with_data.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.backups import (
+    KEEP_ANONYMOUS,
+    RESTORE,
+    TEST,
+    VOLUME,
+    BackupsReport,
+    Request,
+    Restoration,
+    Result,
+    Snapshot,
+    Users,
+)
+from bootstrap.core.operations import data, download
+from bootstrap.core.operations.tasks import wait_for_tasks
+from bootstrap.core.phases.console import Console
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.view import View
+
+_DONE_BEFORE = "this restore has succeeded after its command was interrupted; run the command again to repeat it"
+
+
+class Restored(NamedTuple):
+    """The backup that was restored, and the leader's result."""
+
+    snapshot: Snapshot
+    result: Result
+    done_before: bool  # an interrupted command had started this restore, and it has succeeded since then
+
+
+def restore_data(
+    session: Session,
+    console: Console,
+    request: Request,
+    *,
+    confirm: Callable[[str], None],
+    show_result: Callable[[Restored], None],
+) -> Result:
+    """Restore a volume or a database, or continue the restore of an interrupted command.
+
+    `confirm` gets a description of what is overwritten, and raises if the user declines.
+    `show_result` is called before the cluster discards the result, so that an interruption cannot lose it.
+    """
+    name, into = request["name"], request["into"]
+    with session.locked(f"restore {name}", console.lock_timeout):
+        agent, report, view = asked = data.ask_manager(session, [name])
+        users = Users(services=[], others=[], ports=[]) if into else agent.call(verbs.LIST_USERS, name)
+        _require_agents(session, asked, request, users)
+        if not data.has_same_entry(session.cluster, report, name):
+            console.say(f"the inventory's changes to {name} have no effect until `bootstrap up FILE`", level="warning")
+        begun = _find_begun(report, request)
+        continues = begun is not None and begun is report["restoration"]
+        listing = data.list_in_cluster(agent)
+        at = request["at"] or _find_earlier_choice(begun, listing["snapshots"], continues=continues)
+        snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
+        is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
+        saves = request["save"] and not (begun and continues and begun["touched"])
+        request = {**request, **data.request_load(RESTORE, snapshot), "save": saves}
+        if is_done:
+            console.say(_DONE_BEFORE)
+        else:
+            described, stops = data.describe(snapshot, listing), _describe_users(view, users, request)
+            effect = _describe_effect(request, snapshot, described, stops, continues=continues)
+            (console.say if into else confirm)(effect)
+        result = _load(session, console, agent, request, users)
+        show_result(Restored(snapshot, result, is_done))
+        with suppress(BootstrapError):  # then the next command only reports this restore, and says so
+            data.ask_manager(session).agent.call(verbs.END_REPORT)  # the first one may have failed meanwhile
+    return result
+
+
+def load_in_trial(session: Session, console: Console, name: str, *, at: str | None) -> Snapshot:
+    """Load a dump into a throwaway server. Returns the backup that was tested. BootstrapError if it does not load."""
+    agent, _, _ = asked = data.ask_manager(session, [name])
+    data.require_new_agents(session.cluster, asked, name, "test a backup")
+    listing = data.list_in_cluster(agent)
+    snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
+    console.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
+    console.start_progress()
+    with console.progress as progress:
+        progress.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))
+    return snapshot
+
+
+def download_backup(
+    session: Session, console: Console, name: str, path: str, *, at: str | None, only: str | None
+) -> tuple[Snapshot, Path]:
+    """Save a backup, or its file or folder `only`, at or in `path`. Returns the backup and the path that was created."""
+    item = data.select_items(session.cluster, name)[name]
+    source = download.find_source(name, item["kind"], only)
+    target = download.find_target(path, source)
+    download.require_restic()
+    listing = data.list_anywhere(session)
+    snapshot = data.choose(listing, name, item, at)
+    console.say(f"downloading from backup {snapshot['id']} ({data.describe(snapshot, listing)})")
+    download.download(session.cluster, snapshot, source, target)
+    return snapshot, target
+
+
+def abort_restore(session: Session, console: Console, name: str | None, *, confirm: Callable[[str], None]) -> bool:
+    """Returns whether a restore was unfinished. `confirm` gets the consequence, and raises if the user declines."""
+    with session.locked("restore --abort", console.lock_timeout):
+        view = session.ask()
+        unfinished = _describe_unfinished(view.swarm["backups"], name)
+        if unfinished:
+            confirm(unfinished)
+            view.current_agent.call(verbs.ABORT_RESTORE)
+    return bool(unfinished)
+
+
+def _require_agents(session: Session, asked: data.Asked, request: Request, users: Users) -> None:
+    require = partial(data.require_new_agents, session.cluster, asked, request["name"])
+    if request["test"] or request["keep_going"]:
+        require("test a backup", ", or add --skip-test" * request["test"])
+    if users["services"] and not request["delete_anonymous"]:
+        require("find the anonymous volumes that a stop would delete", ", or add --delete-anonymous")
+
+
+def _describe_users(view: View, users: Users, request: Request) -> list[str]:
+    """Raises BootstrapError if a stop would delete an anonymous volume. The leader checks that again after the trial."""
+    services, states = users["services"], view.swarm["machines"].values()
+    paths = {service: path for state in states for service, path in (state.get("anonymous") or {}).items()}
+    losses = [f"stopping {name} deletes its anonymous volume at {paths[name]}" for name in services if name in paths]
+    if losses and not request["delete_anonymous"]:
+        what = f"nothing is restored, because {', and '.join(losses)}"
+        raise BootstrapError(what, where=request["name"], fix=KEEP_ANONYMOUS, code="anonymous_volume")
+    others = [*users["others"], *(f"clients of its published port {port}" for port in users["ports"])]
+    return [
+        f"these services are stopped meanwhile: {', '.join(services)}" if services else "no service is stopped",
+        *losses,
+        *[f"these are not stopped, and must not write meanwhile: {', '.join(others)}"] * bool(others),
+    ]
+
+
+def _find_begun(report: BackupsReport, request: Request) -> Restoration | None:
+    """The restore of an earlier command with the same target."""
+    if report["missing"]:
+        what, fix = "the data of this cluster is not restored yet", "run `bootstrap up FILE --restore` again"
+        raise BootstrapError(what, where=request["name"], fix=fix, code="restore_unfinished")
+    earlier = report["restoration"] or report["unreported"]
+    return earlier if earlier and (earlier["name"], earlier["into"]) == (request["name"], request["into"]) else None
+
+
+def _find_earlier_choice(begun: Restoration | None, listed: Sequence[Snapshot], *, continues: bool) -> str | None:
+    """The snapshot of an interrupted command, if this one must use it instead of the newest."""
+    if begun is None:
+        return None
+    is_listed = any(snapshot["id"] == begun["snapshot"] for snapshot in listed)
+    return begun["snapshot"] if continues or (is_listed and not begun["at"]) else None
+
+
+def _load(session: Session, console: Console, agent: Agent, request: Request, users: Users) -> Result:
+    """Let the leader restore the data, then wait for the services that it stopped."""
+    results = list[Result]()
+    console.start_progress()
+    with console.progress as progress:
+        progress.follow(data.load(session, agent, request, results.append))
+    if users["services"]:
+        _await_services(session, console)
+    return results[0]
+
+
+def _await_services(session: Session, console: Console) -> None:
+    """The data is restored, so a failure here is only a warning."""
+    try:
+        console.start_progress()
+        with console.progress as progress:
+            progress.follow(wait_for_tasks(session))
+    except BootstrapError as error:
+        console.say(f"not all services run again: {error.what}; {error.fix}", level="warning")
+
+
+def _describe_effect(
+    request: Request, snapshot: Snapshot, described: str, stops: Sequence[str], *, continues: bool
+) -> str:
+    backup = f"backup {snapshot['id']} ({described}, {snapshot['state']})"
+    if request["into"]:
+        return f"{backup} will be restored into the volume {request['into']}"
+    target = "all files of the volume" if snapshot["kind"] == VOLUME else "the databases of the service"
+    return "\n".join([
+        *["continuing an unfinished restore"] * continues,
+        f"{backup} will overwrite {target} {request['name']}",
+        *["nothing is changed unless it first loads in a trial"] * request["test"],
+        *stops,
+        *([] if continues else ["the present state is saved first" if request["save"] else "the present state is not saved"]),
+    ])  # fmt: skip
+
+
+def _describe_unfinished(report: BackupsReport | None, name: str | None) -> str:
+    """Raises BootstrapError if it is the restore of another name."""
+    names = report and (report["missing"] or [one["name"] for one in [report["restoration"]] if one])
+    if name and names and name not in names:
+        what, fix = f"the unfinished restore is that of {', '.join(names)}", "leave out the name to abort that one"
+        raise BootstrapError(what, where=name, fix=fix, code="restore_unfinished")
+    if report and report["missing"]:
+        return f"`up --inherit-backups` will then deploy the stacks without the data of {', '.join(report['missing'])}"
+    if report and (restoration := report["restoration"]):
+        is_partial = restoration["touched"] and not restoration["into"]
+        return (
+            f"the restore of {restoration['name']} will end"
+            + ", and its services will start on incomplete data; its next backups count as suspect" * is_partial
+        )
+    return ""
