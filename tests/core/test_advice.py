@@ -13,6 +13,7 @@ from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.protocol.answers import parse_workload
 from bootstrap.agent.protocol.control import DESTROYED, parse_control
 from bootstrap.agent.protocol.https import CERTS, PROXY
+from bootstrap.agent.protocol.names import LABEL_POOL_KEYS
 from bootstrap.cli.commands import status as status_command
 from bootstrap.cli.show import services as service_tables
 from bootstrap.core.health.features import When, add_features
@@ -476,6 +477,15 @@ def test_a_changed_node_excuses_failures_only_for_as_long_as_up_waits(scene, sec
     assert len(scene.actions()) == count
     scene.lack(3, "exit (1)", on="n-prod-db-1")
     assert len(scene.actions()) == count
+
+
+def test_a_label_that_has_left_the_inventory_is_awaited_but_not_one_that_was_set_by_hand(scene):
+    labels = {**scene.nodes["i-web"]["labels"], "tier": "web"}
+    scene.change("i-web", 5, labels=labels)
+    assert scene.status()["healthy"]
+
+    scene.change("i-web", 5, labels={**labels, LABEL_POOL_KEYS: "tier"})
+    assert ([one["code"] for one in scene.status()["problems"]], scene.actions()) == (["labels"], set())
 
 
 def test_an_autoscaler_does_not_prolong_a_run_that_waits_for_its_confirmation(scene):

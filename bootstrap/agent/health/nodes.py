@@ -25,7 +25,7 @@ from bootstrap.agent.health import (
 from bootstrap.agent.health.observed import Instance
 from bootstrap.agent.health.space import advise_space, describe_contents
 from bootstrap.agent.protocol.control import NO_CONTROL, HostRecord, timer
-from bootstrap.agent.protocol.names import LABEL_INSTANCE, is_suspended
+from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_POOL_KEYS, is_suspended
 from bootstrap.agent.protocol.outline import PoolOutline, Role
 from bootstrap.agent.protocol.status import NodeStatus
 
@@ -291,12 +291,17 @@ def labels(facts: Facts) -> Iterator[Problem]:
             continue
         wanted = {**pool.labels, **(_host_settings(facts, node).get("labels") or {})}
         late = sorted(key for key, value in wanted.items() if node["labels"].get(key) != value)
-        if not late:
+        from_pool = node["labels"].keys() & node["labels"].get(LABEL_POOL_KEYS, "").split(",")
+        former = sorted(from_pool - {*wanted, *_applied(facts, pool, "labels")})
+        if not (late or former):
             continue
-        who, fix, passing = facts.by_leader("sets them within seconds", _upkeep_left(facts, node))
+        who, fix, passing = facts.by_leader(
+            f"{'sets' if late else 'removes'} them within seconds", _upkeep_left(facts, node)
+        )
         if _applied(facts, pool, "labels") != pool.labels:
             who, fix, passing = "the leader uses the labels of the last `up`", facts.up, DURING_RUN
-        message = f"it lacks labels of the inventory: {', '.join(late)}; {who}"
+        what = "it lacks labels of the inventory" if late else "it has labels that were removed from the inventory"
+        message = f"{what}: {', '.join(late or former)}; {who}"
         yield Problem("labels", node["hostname"], message, fix, passing)
 
 

@@ -10,9 +10,17 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.metadata import GONE, Machine
 from bootstrap.agent.protocol.control import Control, Held, RaftMember, timer
-from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE, is_suspended
+from bootstrap.agent.protocol.names import (
+    LABEL_DISK,
+    LABEL_HOLD,
+    LABEL_INSTANCE,
+    LABEL_POOL,
+    LABEL_POOL_KEYS,
+    LABEL_ZONE,
+    is_suspended,
+)
 from bootstrap.agent.store import control as rules
-from bootstrap.agent.swarm.nodes import APPLIED, POOL_KEYS, Machines, Node, holders, machine_of, proven_gone
+from bootstrap.agent.swarm.nodes import APPLIED, Machines, Node, holders, machine_of, proven_gone
 from bootstrap.agent.swarm.watch import History
 from bootstrap.agent.this_node import fingerprint, root_digest
 
@@ -178,11 +186,11 @@ def _choose_availability(control: Control, node: Node, desired: str) -> tuple[st
 
 
 def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[str, str]:
-    before = set(filter(None, node.labels.get(POOL_KEYS, "").split(",")))
-    kept = {key: value for key, value in node.labels.items() if key not in {*before, POOL_KEYS, LABEL_DISK}}
+    before = set(filter(None, node.labels.get(LABEL_POOL_KEYS, "").split(",")))
+    kept = {key: value for key, value in node.labels.items() if key not in {*before, LABEL_POOL_KEYS, LABEL_DISK}}
     ours = {LABEL_POOL: machine.pool, LABEL_ZONE: machine.zone, LABEL_INSTANCE: machine.instance}
     ours.update({LABEL_DISK: machine.disk} if machine.disk else {})
-    keys = {POOL_KEYS: ",".join(sorted(pool))} if pool else {}
+    keys = {LABEL_POOL_KEYS: ",".join(sorted(pool))} if pool else {}
     return {**kept, **pool, **ours, **keys}
 
 

@@ -31,7 +31,6 @@ T = TypeVar("T")
 APPLIED = "bootstrap.availability"  # the availability that the leader set last: another one was set by an operator
 # While tasks are moved off a paused node: its earlier availability and a time, such as `active:1767225600`.
 EMPTYING = "bootstrap.emptying"
-POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to remove them if the pool drops them
 _ELECTION_TIMEOUT = 60.0  # seconds in which the managers elect a leader
 _MAX_VERSIONS = 10  # of the agent that the label of a node lists at most
 _MAX_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
