@@ -30,9 +30,10 @@ def warn_of_unapplied(console: Console, *applied: Plan) -> None:
 def warn_of_unrestored(console: Console, cluster: Cluster) -> None:
     """After `--inherit-backups`: services also run on empty volumes, so a healthy cluster may still lack data."""
     if cluster.data_backups and cluster.data_backups.inherits:
-        what = "no data was restored, so volumes that were lost with their machines are empty"
-        fix = f"list the backups with `bootstrap backups {cluster.file}`, and restore one from before the loss"
-        console.say(f"warning: {what}; {fix} with `bootstrap restore {cluster.file} NAME --at ID`", level="warning")
+        what = "no data was restored: volumes on kept disks or hosts are unchanged, and all others began empty"
+        restore = f"`bootstrap restore {cluster.file} NAME --at ID`"
+        fix = f"if data is missing, find a backup from before its loss with `bootstrap backups {cluster.file}`, then run {restore}"
+        console.say(f"warning: {what}; {fix}", level="warning")
 
 
 def report_failed_tasks(

@@ -49,6 +49,7 @@ def up(session: Session, console: Console, *, build: bool = True, wait: bool = T
         # Apply the plan.
         applied = apply_confirmed(session, console, detach_stacks(plan) if wait and not roll else plan, wait=wait)
         require_possible(refuse_skipped(applied))  # the first plan has no stacks if no manager responded
+        warn_of_unrestored(console, session.cluster)  # here too, because an empty volume can make the wait fail
         # Renew outdated machines.
         if roll:
             renewing.renew_outdated(session, console, None, renewer)
