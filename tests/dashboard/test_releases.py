@@ -95,8 +95,9 @@ def test_failures_are_no_part_of_the_release_that_ends_them(cluster):
     cluster.engine.add_task(web, "n-prod-web-1", "failed", "task: non-zero exit (1)", ago=305)
     cluster.read()
     record_run(release_portal(cluster.session, "1.1", 300), 310, 240)
+    cluster.engine.add_task(web, "n-prod-web-2", "failed", "task: non-zero exit (1)", ago=295)  # an old replica
 
-    failure = f"service {web}: a task on prod-web-1 has failed"
+    failure = f"service {web}: 2 tasks have failed"
     assert cluster.read() == [("bootstrap up", updates("1.0", "1.1")), (failure, [])]
 
 

@@ -152,7 +152,7 @@ def _describe_failures(service: str, error: str, failures: set[tuple[str, str]])
     time, node = max(failures)
     tasks = f"{len(failures)} tasks have" if len(failures) > 1 else f"a task on {node} has" if node else "a task has"
     change = _change((time, None), f"service {service}: {tasks} failed", detail=error, failed=True)
-    return {**change, "service": service, "text": f"{tasks} failed"}
+    return {**change, "service": service, "text": f"{tasks} failed", "since": min(failures)[0]}
 
 
 def _describe_events(events: Sequence[_Document]) -> Iterator[Change]:

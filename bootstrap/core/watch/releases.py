@@ -12,7 +12,7 @@ from typing import Any
 
 # {"time", "until", "what", "who", "detail", "failed"}. With `until`, it happened at an unknown time between the two.
 # An `up` also has `deploys`, the period in which it ran. A change of a service has `service`, `stack` and `text`, and so
-# have the failures of its tasks, without a stack. A release has `parts`, each with "service", "text", "detail" and "failed".
+# have the failures of its tasks, with `since` in place of a stack. A release has `parts`, each with "service", "text", "detail" and "failed".
 Change = dict[str, Any]
 
 _CLOCK_MARGIN = 5.0  # seconds by which the clocks of the command line and a manager may differ
@@ -52,8 +52,9 @@ def _find_run(runs: Sequence[Change], change: Change) -> Change | None:
 
 
 def _has_service(parts: Sequence[Change], change: Change) -> bool:
-    """Whether one of the parts has changed the same service up to the time of this change."""
-    return any(part["service"] == change["service"] and part["time"] <= change["time"] for part in parts)
+    """Whether one of the parts has changed the same service before this change, or before the first of these failures."""
+    began = change.get("since", change["time"])
+    return any(part["service"] == change["service"] and part["time"] <= began for part in parts)
 
 
 def _group_by_stack(changes: Sequence[Change]) -> Iterator[list[Change]]:
