@@ -112,7 +112,7 @@ WRONG = {
     # a typo, after which swarm reports 0 of 0 tasks
     "global-nowhere": (
         update(mode="global")[0], {"web": service(mode="global", placement={"constraints": ["node.role == manger"]})},
-        ["app_web has stopped", "node.role == manger"], True,
+        ["app_web runs nowhere any more", "node.role == manger"], True,
     ),
     # swarmpit #323: it runs for longer than swarm monitors it
     "late-crash": (

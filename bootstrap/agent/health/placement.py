@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import product
 
 from bootstrap.agent.health import (
     DURING_RUN,
@@ -22,7 +23,7 @@ from bootstrap.agent.health import (
     time_left,
     uptime,
 )
-from bootstrap.agent.protocol.constraints import holds, key_of
+from bootstrap.agent.protocol.constraints import all_hold, holds, key_of
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE
 from bootstrap.agent.protocol.outline import MANAGERS, PoolOutline
@@ -37,6 +38,8 @@ CHANGE_SERVICE = (
 )
 _SCHEDULING_TIME = 15.0  # seconds in which swarm places a task once there is room
 _LABELS = "node.labels."
+_UNFORESEEN = ("engine.labels.", "node.ip", _LABELS + LABEL_DISK)  # what is not known of a machine before it exists
+_ARCHITECTURES = ("x86_64", "aarch64")
 
 
 def find_awaited(facts: Facts, service: str, unplaced: Unplaced) -> Absence | None:
@@ -189,12 +192,21 @@ def _may_meet(rules: Sequence[str], values: Mapping[str, str | None]) -> bool:
 def has_empty_pool(facts: Facts, rules: Sequence[str]) -> bool:
     """Whether a pool that is scaled to zero may get machines that meet these constraints."""
     empty = (pool for pool in facts.outline.pools if not facts.sizes.get(pool.name) and pool.availability == "active")
-    return any(_may_meet(rules, _describe_new(facts, pool, "")) for pool in empty)
+    known = [rule for rule in rules if not key_of(rule).startswith(_UNFORESEEN)]
+    return any(all_hold(known, values) for pool in empty for values in _describe_possible(facts, pool))
+
+
+def _describe_possible(facts: Facts, pool: PoolOutline) -> Iterator[dict[str, str]]:
+    """Each kind of node that a pool can get. What is left out is no match, so that the pool hides no typo."""
+    common = {key: value for key, value in _describe_new(facts, pool, "").items() if value}
+    for zone, arch in product(facts.outline.zones or [""], _ARCHITECTURES):
+        yield {**common, _LABELS + LABEL_ZONE: zone, "node.platform.os": "linux", "node.platform.arch": arch}
 
 
 def may_get_node(facts: Facts, rules: Sequence[str], suited: Collection[str]) -> bool:
     """Whether a node for these constraints is only out of service, or has yet to join. `suited` has the IDs that meet them."""
-    usable = _find_suited(facts, tuple(rules))
+    meeting = _find_meeting(facts, tuple(rules))
+    usable = (node for node in meeting if node["availability"] == "active" or _takes_tasks(facts, node))
     if any(node["id"] in suited or LABEL_POOL not in node["labels"] for node in usable):
         return True
     return has_empty_pool(facts, rules) or any(_find_missing_machines(facts, rules))

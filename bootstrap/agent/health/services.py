@@ -63,7 +63,7 @@ def note_idle(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note
         if (
             is_idle
             and service["stack"] in facts.outline.stacks
-            and not placement.has_empty_pool(facts, service["constraints"])
+            and (service["displaced"] or not placement.has_empty_pool(facts, service["constraints"]))
             and not judge_service(facts, service)
         ):
             message = f"service {service['name']} runs nowhere, because no active node meets its constraints"
@@ -71,7 +71,7 @@ def note_idle(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note
                 "service_idle",
                 None,
                 message,
-                f"if it should run, check them: {', '.join(service['constraints']) or 'it has none'}",
+                f"if it should run, check for drained nodes, and its constraints: {', '.join(service['constraints']) or 'it has none'}",
             )
 
 
@@ -112,11 +112,9 @@ def _describe_quit(facts: Facts, name: str) -> Problem:
 
 def _describe_displaced(facts: Facts, service: ServiceSummary) -> Problem:
     name, rules = service["name"], ", ".join(service["constraints"]) or "it has none"
-    message = f"service {name} has stopped, because no active node meets its new constraints: {rules}"
+    message = f"service {name} runs nowhere any more, because no active node meets its constraints: {rules}"
     accept = service_command(facts.outline, "rm", name)
-    fix = (
-        f"correct them or the nodes' labels, then run `{facts.up}`; if it is meant to run nowhere, run `{accept}` first"
-    )
+    fix = f"correct them, or the nodes' `labels` or `availability`, then run `{facts.up}`; if it is meant to run nowhere, run `{accept}` first"
     return Problem("service_failing", None, message, fix, DURING_RUN, final=True)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.protocol.constraints import holds
+from bootstrap.agent.protocol.constraints import holds, read_facts
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import SPREAD, read_move
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
@@ -211,14 +211,10 @@ def resources_of(node: Mapping[str, Any]) -> dict[str, int]:
 
 def facts_of(node: Mapping[str, Any]) -> dict[str, str]:
     """The properties of a node that constraints can name, and its plugins, such as `plugin Log/loki`."""
-    spec, described = node.get("Spec") or {}, node.get("Description") or {}
-    platform, engine = described.get("Platform") or {}, described.get("Engine") or {}
+    described = node.get("Description") or {}
+    engine = described.get("Engine") or {}
     return {
-        "node.id": node["ID"], "node.hostname": described.get("Hostname") or "", "node.role": spec.get("Role") or "",
-        "node.ip": (node.get("Status") or {}).get("Addr") or "",
-        "node.platform.os": platform.get("OS") or "", "node.platform.arch": platform.get("Architecture") or "",
-        **{f"node.labels.{key}": value for key, value in (spec.get("Labels") or {}).items()},
-        **{f"engine.labels.{key}": value for key, value in (engine.get("Labels") or {}).items()},
+        **read_facts(node),
         **{_name_plugin(raw["Type"], raw["Name"]): "" for raw in engine.get("Plugins") or () if raw["Name"] not in _BUILT_IN},
         **({_CSI: ""} if described.get("CSIInfo") else {}),
     }  # fmt: skip

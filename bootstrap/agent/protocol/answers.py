@@ -220,7 +220,7 @@ class ServiceSummary(Service):
     series: FailureSeries | None  # None without recent failures
     completed: int  # the replicas or nodes whose task has ended without an error, for good or until a long restart delay is over
     has_quit: bool  # its last update has replaced a task that kept running with one that has completed at once
-    displaced: bool  # a global service without a wanted task, whose last task had other constraints
+    displaced: bool  # a global service that has run or had other constraints, and for which swarm now wants no task
     left_on: list[str]  # of a global service: the IDs of paused nodes that keep a task of another version
     job: Job | None  # in a job mode
     rollout: Rollout | None  # while swarm updates it, or tasks of another version run

@@ -24,7 +24,7 @@ from .causes import explain_failure, failed_by_itself
 from .jobs import describe_job
 from .moved import with_replicas
 from .rollout import describe_rollout
-from .stopped import is_stopped
+from .stopped import is_stopped, without_stop
 from .tasks import (
     LOOP_ENDS,
     LOOP_SECONDS,
@@ -81,7 +81,7 @@ def summarise(
         "job": describe_job(service, tasks, down, now) if mode == "job" else None,
         "rollout": None if mode == "job" else describe_rollout(service, tasks, replaceable, now),
         "unplaced": describe_unplaced(service, alive), "completed": len(complete) + len(resting),
-        "has_quit": _has_quit(service, tasks, complete), "displaced": _is_displaced(service, tasks),
+        "has_quit": _has_quit(service, tasks, complete), "displaced": _is_displaced(engine, service, tasks),
         "left_on": sorted({task.node_id for task in kept if _stays_outdated(task, service)}),
         "autoscale": _describe_limits(limits, service) if limits else None, "autoscale_error": ignored,
     }  # fmt: skip
@@ -135,11 +135,17 @@ def _has_quit(service: Service, tasks: list[Task], complete: list[Task]) -> bool
     return any(before and all(map(_was_stopped, before)) for before in ended)
 
 
-def _is_displaced(service: Service, tasks: list[Task]) -> bool:
-    """If no node meets the new constraints of a global service, swarm stops all its tasks without an update or an error."""
-    if not (service.is_global and tasks) or is_stopped(service.spec) or any(task.is_wanted for task in tasks):
+def _is_displaced(engine: Engine, service: Service, tasks: list[Task]) -> bool:
+    """If no node meets the constraints of a global service any more, swarm stops all its tasks and reports 0 of 0.
+
+    It deletes the tasks of a removed node, so then only the previous version shows that the service was elsewhere.
+    """
+    if not service.is_global or is_stopped(service.spec):
         return False
-    return max(tasks, key=lambda task: task.created).template.constraints != service.template.constraints
+    if tasks:
+        return not (any(task.is_wanted for task in tasks) or list_complete(tasks))
+    before = without_stop(previous.read(engine, service))
+    return bool(before) and template_of(before).constraints != service.template.constraints
 
 
 def _stays_outdated(task: Task, service: Service) -> bool:

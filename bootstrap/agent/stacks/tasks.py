@@ -8,6 +8,7 @@ from datetime import datetime
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import redact
 from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.constraints import all_hold, read_facts
 from bootstrap.agent.protocol.report import Cause, LateService, Unplaced
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.swarm.services import Service
@@ -118,7 +119,7 @@ def _find_given_up(engine: Engine, service: Service, tasks: list[Task]) -> list[
     dead = (task for task in newest if task.has_failed and task.desired == "shutdown")
     found = [task for task in dead if has_settings(task, service)]
     if found and service.is_global:
-        active = _find_active_nodes(engine)
+        active = _find_usable_nodes(engine, service)
         return [task for task in found if task.node_id in active]
     return found
 
@@ -175,7 +176,8 @@ def is_unproven(engine: Engine, service: Service) -> bool:
     if not any(task.state == "running" for task in tasks):  # the last one may have ended after the service was read
         return bool(service.running)
     if not service.update_state:  # swarm does not monitor a new version that replaces no task, as on other nodes
-        tasks = [task for task in tasks if has_settings(task, service)]
+        present = (task for task in tasks if task.is_wanted or task.created >= service.changed)
+        tasks = [task for task in present if has_settings(task, service)]
     starts = [task.changed for task in tasks if task.state == "running"]
     ends = [task.state for task in _oldest_first(tasks) if task.has_ended]
     return bool(starts) and _is_recent(min(starts), now) and ends[-1:] != ["shutdown"]
@@ -353,13 +355,14 @@ def _count_nodes(engine: Engine, service: Service, tasks: list[Task]) -> tuple[i
         for node, task in newest.items()
         if node not in wanted and task.state in _BAD and task.template.placement == placement
     }
-    return len(running), len({*wanted, *running, *(failed & _find_active_nodes(engine) if failed else ())})
+    return len(running), len({*wanted, *running, *(failed & _find_usable_nodes(engine, service) if failed else ())})
 
 
-def _find_active_nodes(engine: Engine) -> set[str]:
-    """The nodes that accept tasks: on others, a failed task is not replaced."""
+def _find_usable_nodes(engine: Engine, service: Service) -> set[str]:
+    """The nodes that accept tasks of this service: on others, a failed task is not replaced."""
     return {
         node["ID"]
         for node in engine.nodes()
         if node["Spec"].get("Availability") == "active" and (node.get("Status") or {}).get("State") == "ready"
+        if all_hold(service.template.constraints, read_facts(node))
     }

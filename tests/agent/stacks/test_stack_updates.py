@@ -363,7 +363,8 @@ def test_a_new_service_without_a_health_check_is_unproven_for_five_seconds(
 
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Healthcheck": {"Test": check}}}}
     docker.swarm.tasks += [
-        task(state, 1, UpdatedAt=ago(seconds), Spec=spec["TaskTemplate"]) for state, seconds in found
+        task(state, 1, CreatedAt=ago(seconds), UpdatedAt=ago(seconds), Spec=spec["TaskTemplate"])
+        for state, seconds in found
     ]
     service = {"Spec": spec, "UpdatedAt": ago(changed), "ServiceStatus": {"RunningTasks": 1}}
 
@@ -376,13 +377,17 @@ def test_a_new_service_without_a_health_check_is_unproven_for_five_seconds(
     ("running", "pending", None, False),
     ("shutdown", "running", {"State": "completed"}, False),
 ])  # fmt: skip
+@pytest.mark.parametrize("earlier", ["web:1", "web:2"], ids=["another image", "other nodes"])
 def test_an_earlier_version_proves_nothing_unless_swarm_monitors_an_update(
-    docker, monkeypatch, old, new, update, unproven
+    docker, monkeypatch, earlier, old, new, update, unproven
 ):
     monkeypatch.setattr(tasks, "time", SimpleNamespace(time=lambda: 1_800_000_000.75))
     long_ago, just_now = (tasks.format_time(tasks.time.time() - seconds) + ".5Z" for seconds in (60, 2))
-    before, after = ({"ContainerSpec": {"Image": image}} for image in ("web:1", "web:2"))
-    docker.swarm.tasks += [task(old, 1, UpdatedAt=long_ago, Spec=before), task(new, 2, UpdatedAt=just_now, Spec=after)]
+    before, after = ({"ContainerSpec": {"Image": image}} for image in (earlier, "web:2"))
+    docker.swarm.tasks += [
+        task(old, 1, UpdatedAt=long_ago, Spec=before),
+        task(new, 2, UpdatedAt=just_now, Spec=after, DesiredState="running"),
+    ]
     service = {"Spec": {"Name": "web", "TaskTemplate": after}, "UpdatedAt": just_now, "UpdateStatus": update}
 
     assert tasks.is_unproven(docker.host.engine, parse_service(service)) == unproven

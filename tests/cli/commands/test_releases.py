@@ -477,15 +477,55 @@ def stop_global(swarm, *constraints):
     return swarm.engine.services["app_web"]
 
 
-@pytest.mark.parametrize("rule", ["node.labels.teir == web", "node.role == wroker", "node.platform.os == linx"])
+@pytest.mark.parametrize(
+    "rule",
+    [
+        "node.labels.teir == web",
+        "node.role == wroker",
+        "node.platform.os == linx",
+        "node.platform.arch == amd64",
+        "node.hostname == wbe",
+        "node.label.tier == web",
+    ],
+)
 def test_new_constraints_that_stop_a_global_service_are_a_failure_until_it_is_created_again(swarm, rule):
+    swarm.write(pools=(*swarm.session.cluster.pools, pool("batch", Size(0, 2, 0))))
     stop_global(swarm, rule)
 
-    assert "service rm app_web" in swarm.refuse("service_failing", f"meets its new constraints: {rule}")
+    assert "service rm app_web" in swarm.refuse("service_failing", f"meets its constraints: {rule}")
     assert swarm.seconds == 0
     swarm.run("roll", "--yes")
     swarm.engine.tasks.clear()
     swarm.up()
+
+
+def test_a_global_service_may_move_to_an_empty_pool(swarm):
+    swarm.write(pools=(*swarm.session.cluster.pools, pool("batch", Size(0, 2, 0))))
+    platform = ("node.platform.os == linux", "node.platform.arch == aarch64")
+    stop_global(swarm, "node.labels.bootstrap.pool == batch", "node.labels.bootstrap.zone == b", *platform)
+
+    assert "service app_web runs nowhere, because" in swarm.run("up", "--yes").stdout
+
+
+def test_a_typo_is_a_failure_also_if_the_former_nodes_are_removed(swarm):
+    service = stop_global(swarm, "node.labels.tier == wg")
+    service["PreviousSpec"] = {**service["Spec"], "TaskTemplate": swarm.engine.tasks[0]["Spec"]}
+    swarm.engine.tasks.clear()
+
+    swarm.refuse("service_failing", "runs nowhere any more")
+
+
+def test_a_node_that_has_lost_its_label_lacks_no_task_of_a_global_service(swarm):
+    stop_global(swarm, "node.labels.tier == web")
+    swarm.engine.tasks.clear()
+    swarm.engine.hosts[WEB[1]]["Spec"]["Labels"]["tier"] = "web"
+    swarm.start("app_web", "rejected", error="assigned node no longer meets constraints")
+    last = swarm.start("app_web", slot=2)
+    swarm.up()
+
+    swarm.engine.hosts[WEB[1]]["Spec"]["Labels"].clear()
+    swarm.end(last, "rejected", "assigned node no longer meets constraints")
+    swarm.refuse("service_failing", "runs nowhere any more")
 
 
 def test_a_global_service_whose_node_is_drained_has_only_a_note_also_with_new_constraints(swarm):
