@@ -38,7 +38,7 @@ CHANGE_SERVICE = (
 )
 _SCHEDULING_TIME = 15.0  # seconds in which swarm places a task once there is room
 _LABELS = "node.labels."
-_UNFORESEEN = ("engine.labels.", "node.ip", _LABELS + LABEL_DISK)  # what is not known of a machine before it exists
+_UNFORESEEN = ("engine.labels.", "node.ip")  # what is not known of a machine before it exists
 _ARCHITECTURES = ("x86_64", "aarch64")
 
 

@@ -486,6 +486,7 @@ def stop_global(swarm, *constraints):
         "node.platform.arch == amd64",
         "node.hostname == wbe",
         "node.label.tier == web",
+        "node.labels.bootstrap.disk == bd-1",
     ],
 )
 def test_new_constraints_that_stop_a_global_service_are_a_failure_until_it_is_created_again(swarm, rule):
