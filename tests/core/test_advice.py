@@ -488,6 +488,15 @@ def test_a_label_that_has_left_the_inventory_is_awaited_but_not_one_that_was_set
     assert ([one["code"] for one in scene.status()["problems"]], scene.actions()) == (["labels"], set())
 
 
+def test_a_global_service_whose_node_is_down_gets_no_advice_on_its_constraints(scene):
+    scene.serve(mode="global", running=0, desired=0, constraints=[ON_DISK])
+    assert "service_idle" in [note["code"] for note in scene.status()["notes"]]
+
+    scene.change("i-db", 5, state="down")
+    assert "service_idle" not in [note["code"] for note in scene.status()["notes"]]
+    assert not scene.status()["healthy"]
+
+
 def test_an_autoscaler_does_not_prolong_a_run_that_waits_for_its_confirmation(scene):
     scene.machine("i-db", state="stopped")
     scene.change("i-web", 5)

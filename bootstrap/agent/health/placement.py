@@ -94,6 +94,12 @@ def _find_cause(facts: Facts, rules: _Rules) -> Absence | None:
     return cause
 
 
+def awaits_node(facts: Facts, rules: Sequence[str]) -> bool:
+    """Whether a node for these constraints is out of service or missing, which is a problem with its own advice."""
+    cause = _find_cause(facts, tuple(rules))
+    return cause is not None and cause.code != "drained"
+
+
 def _is_drained(node: NodeStatus) -> bool:
     return node["hold"] and node["availability"] != "active"
 

@@ -64,6 +64,7 @@ def note_idle(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[Note
             is_idle
             and service["stack"] in facts.outline.stacks
             and (service["displaced"] or not placement.has_empty_pool(facts, service["constraints"]))
+            and not placement.awaits_node(facts, service["constraints"])
             and not judge_service(facts, service)
         ):
             message = f"service {service['name']} runs nowhere, because no active node meets its constraints"
