@@ -25,8 +25,7 @@ def back_up_data(session: Session, console: Console, items: Mapping[str, Item], 
     stops = any(item["stop"] for item in items.values())  # a deployment must not overlap with that
     with session.lock("backup --data", console.lock_timeout) if stops else nullcontext():
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(data.back_up(session, list(items), results, accept=accept))
+        console.follow(data.back_up(session, list(items), results, accept=accept))
     return results
 
 
@@ -58,8 +57,7 @@ def _spread_again(session: Session, console: Console) -> None:
     """The backup is saved, so a failure here is only a warning."""
     try:
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(spread_after(session, "`backup`", pools=[session.cluster.managers.name]))
+        console.follow(spread_after(session, "`backup`", pools=[session.cluster.managers.name]))
     except BootstrapError as error:
         console.say(f"the tasks were not spread again: {error.what}", level="warning")
 

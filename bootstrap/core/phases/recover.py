@@ -41,13 +41,11 @@ def restore_backup(session: Session, console: Console, prompts: Prompts, source:
         old = "; the old managers must never start again with their present disks" if session.cluster.by_hosts else ""
         prompts.confirm(f"new managers will continue the swarm; {warning}{old}")
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(prepare_hosts(session, backup, parallel=console.parallel), finish=True)
+        console.follow(prepare_hosts(session, backup, parallel=console.parallel), finish=True)
         managers = find_new_managers(session, backup)  # an old manager may have returned meanwhile
         key = _find_key(console, prompts, managers.first, {"node_key": backup.node_key})
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(restore(session, backup, managers, key, parallel=console.parallel), finish=True)
+        console.follow(restore(session, backup, managers, key, parallel=console.parallel), finish=True)
         document = read_final_status(session)
     console.show_status(document)
 
@@ -63,8 +61,7 @@ def recover_quorum(
         prompts.confirm(_consequence(loss, chosen))
         key = None if loss.resumes else _find_key(console, prompts, loss.agents[chosen.name], {"aside": chosen.aside})
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(restore_quorum(session, loss, chosen, key, parallel=console.parallel), finish=True)
+        console.follow(restore_quorum(session, loss, chosen, key, parallel=console.parallel), finish=True)
         document = read_final_status(session)
     console.show_status(document)
 

@@ -36,8 +36,7 @@ def remove_node(session: Session, console: Console, word: str, *, file: Path) ->
         console.explain("\n".join(lines))
         console.confirm("remove it?")
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(events, finish=True)
+        console.follow(events, finish=True)
         return _read_removal(session, member)
 
 

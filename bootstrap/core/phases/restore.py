@@ -89,8 +89,7 @@ def load_in_trial(session: Session, console: Console, name: str, *, at: str | No
     snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
     console.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
     console.start_progress()
-    with console.progress as progress:
-        progress.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))
+    console.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))
     return snapshot
 
 
@@ -165,8 +164,7 @@ def _load(session: Session, console: Console, agent: Agent, request: Request, us
     """Let the leader restore the data, then wait for the services that it stopped."""
     results = list[Result]()
     console.start_progress()
-    with console.progress as progress:
-        progress.follow(data.load(session, agent, request, results.append))
+    console.follow(data.load(session, agent, request, results.append))
     if users["services"]:
         _await_services(session, console)
     return results[0]
@@ -176,8 +174,7 @@ def _await_services(session: Session, console: Console) -> None:
     """The data is restored, so a failure here is only a warning."""
     try:
         console.start_progress()
-        with console.progress as progress:
-            progress.follow(wait_for_tasks(session))
+        console.follow(wait_for_tasks(session))
     except BootstrapError as error:
         console.say(f"not all services run again: {error.what}; {error.fix}", level="warning")
 
