@@ -239,9 +239,7 @@ def test_files_that_vanish_or_are_excluded_and_downloads(create, tmp_path):
         f"mkdir -p cache deep/cache 'a [1]*' busy; echo x | tee cache/a deep/cache/b deep/c.tmp '{odd}' 'a [1]*/é \\x.txt'",
     )
     churn = "cd /files/busy; for n in $(seq 9999); do mkdir $n; (cd $n; touch $(seq 30)); rm -rf $((n - 2)); done"
-    overlay.on(
-        cluster.node, *shlex.split("docker run -d --rm --name=churn -v notes_files:/files busybox:1 sh -c"), churn
-    )
+    overlay.on(cluster.node, *shlex.split("docker run -d --name=churn -v notes_files:/files busybox:1 sh -c"), churn)
     assert [cluster.back_up("notes_files")["backup"]["state"] for _ in range(8)] == ["good"] * 8
     overlay.on(cluster.node, "docker", "rm", "-f", "churn")
 
