@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.slow]
 ROOT = Path(__file__).parents[2]
 HOME = Path("/home/dev")
 SUITE = "bookworm"
+TIMEOUT = 3600  # for all of `make test`, which shares the cores with other nightly tests
 PROXIES = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 # Settings for proxies and certificates, which a new machine in the same network would need too.
 OUTSIDE = ("etc/resolv.conf", "etc/hosts", "etc/ssl/certs/ca-certificates.crt", "usr/local/share/ca-certificates")
@@ -37,7 +38,7 @@ def run(*argv: str, env: Mapping[str, str] = command.ENVIRONMENT) -> str:
     """Return the output of a program, which must succeed."""
     done = subprocess.run(
         argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
-        timeout=1500, env=env, cwd="/",
+        timeout=TIMEOUT, env=env, cwd="/",
     )  # fmt: skip
     assert done.returncode == 0, f"{argv}\n{done.stdout}"
     return done.stdout
@@ -142,6 +143,7 @@ def test_make_setup_installs_everything_once(bare: Bare) -> None:
     assert bare.run("find . ! -user dev") == ""
 
 
+@pytest.mark.timeout(TIMEOUT)
 @pytest.mark.parametrize("packages", ["make,git,python3-venv"])
 def test_make_test_passes_without_root_and_further_packages(bare: Bare) -> None:
     assert re.search(r"^=+ \d{4,} passed", bare.run("make test"), re.MULTILINE)
