@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 EXIT_FAILED = 1
@@ -116,3 +116,13 @@ def _needs_root(path: str) -> bool:
     """Whether only root may change the path: it belongs to the system or to `local`."""
     named = (os.environ[name] for name in ROOT_FOLDER_VARIABLES if os.environ.get(name))
     return any(Path(path).absolute().is_relative_to(Path(folder).absolute()) for folder in (*ROOT_FOLDERS, *named))
+
+
+def require_possible(refusals: Sequence[BootstrapError]) -> None:
+    """Raise refusals as one error, which has the code of the first."""
+    errors = list({str(refusal): refusal for refusal in refusals}.values())
+    if len(errors) > 1:
+        fix = "; ".join(dict.fromkeys(f"{refusal.where}: {refusal.fix}" for refusal in errors))
+        raise BootstrapError("; ".join(map(str, errors)), fix=fix, code=errors[0].code)
+    if errors:
+        raise errors[0]

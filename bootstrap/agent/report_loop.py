@@ -19,6 +19,7 @@ from .loops import list_stalled
 from .member import data_disk
 from .protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, DiskPart, MachineReport
 from .protocol.text import format_stamp
+from .reports.copies import date_volumes
 from .reports.faults import NetworkWatch, find_disk_faults
 from .reports.inbox import INBOX
 from .reports.listener import Listener
@@ -59,6 +60,7 @@ class Reporter:
         self._answer = Responder(lambda: list_used_names(context), context.clock.now).answer
         self._listener: Listener | None = None
         self._node, self._due = "", 0.0
+        self._volumes: dict[str, int] | None = None
 
     def tick(self, local: Local | None) -> None:
         if local is None or local.state != "active":
@@ -76,11 +78,16 @@ class Reporter:
         self._credentials.refresh()
         if local.node_id != self._node:  # other new certificates keep the connections, which then outlast a new CA
             self._node = local.node_id
+            self._volumes = None
             self._sender.close()
         self._attempts.run(lambda: self._listen(local if local.control_available else None))
-        for update in (self._tasks.update, self._pulls.update, self._network.check):
+        for update in (self._tasks.update, self._pulls.update, self._network.check, self._date_volumes):
             self._attempts.run(update)
         self._sender.send([manager for manager in local.managers if all(manager)], encode(self._measure()))
+
+    def _date_volumes(self) -> None:
+        if self._volumes is None:
+            self._volumes = date_volumes(self._context)
 
     def _listen(self, manager: Local | None) -> None:
         """Listen for as long as this node is a manager. Without a quorum, its engine does not report the swarm's ID."""
@@ -111,6 +118,7 @@ class Reporter:
             "loops": list_stalled(),
             "volumes": self._tasks.volumes,
             "volumes_created": self._tasks.volumes_created,
+            "volumes_kept": self._volumes or {},
         }
 
 

@@ -236,6 +236,12 @@ def disk_options(command: _Decorated) -> _Decorated:
     return use(new(command))
 
 
+def give_up_option(command: _Decorated) -> _Decorated:
+    """Decorator: add the option that lets a command lose data."""
+    text = "Allow the data of this volume or stack to be deleted or left behind. Repeat it for each one."
+    return option("--give-up", metavar="NAME", multiple=True, help=text)(command)
+
+
 def choose_disks(use: bool, new: bool) -> str | None:
     """The value of KeptDisks for these options; None without them."""
     if use and new:

@@ -45,6 +45,7 @@ GROUPS = {
         "drain": "Move all tasks off a node and keep it drained.",
         "undrain": "Return a drained node to service.",
         "spread": "Spread the tasks of services evenly over the nodes.",
+        "move": "Move a service with its volumes to another node.",
         "replace": "Replace a node with a new machine.",
         "remove": "Remove a node and delete its machine.",
         "roll": "Replace or upgrade outdated machines, so that the quorum and the services are kept.",

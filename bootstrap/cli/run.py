@@ -87,13 +87,13 @@ class Run:
 
     def open(
         self, path: Path, foreign: str | None = None, name: Path | None = None, disks: str | None = None, *,
-        inherits: bool = False,
+        inherits: bool = False, given_up: Sequence[str] = (),
     ) -> Session:  # fmt: skip
         """Read the inventory and open its cluster. Nothing is contacted yet.
 
         InvalidInventory lists all problems of the inventory. The other arguments are explained at `open_session`.
         """
-        how = {"foreign": foreign, "name": name, "disks": disks, "inherits": inherits}
+        how = {"foreign": foreign, "name": name, "disks": disks, "inherits": inherits, "given_up": given_up}
         session = self.open_session(path, say=self.say, **{key: value for key, value in how.items() if value})
         self.file, self.keeps_images = session.cluster.file, session.cluster.has_builds
         return session

@@ -16,12 +16,12 @@ from bootstrap.agent.health.status import describe_nodes, unlisted_machines
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import Replacement
 from bootstrap.agent.protocol.status import NodeStatus, Status
+from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.doctor.checks import examine
 from bootstrap.core.events import Event
 from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.services import with_service_findings
 from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, find_cause, status_document
-from bootstrap.core.health.volumes import interruption_notes, volume_notes
 from bootstrap.core.plan.account import find_account_refusals
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.copies import adds_machine, supply_nodes, with_supplies
@@ -56,19 +56,18 @@ from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
-from bootstrap.swarm.volumes import Fate, describe_volumes, fate_of_leaving
 
 
 def open_session(
     path: Path, *, say: Callable[[str], None], foreign: str = "refuse", disks: str = "refuse", name: Path | None = None,
-    inherits: bool = False,
+    inherits: bool = False, given_up: Collection[str] = (),
 ) -> Session:  # fmt: skip
-    """Read the inventory and open its provider. Nothing is contacted yet. `foreign` is explained at `Cluster`.
+    """Read the inventory and open its provider. Nothing is contacted yet. `foreign` and `given_up` are explained at `Cluster`.
 
     `disks` is a value of KeptDisks. `name` is the file that messages name, if `path` is a draft of it.
     `inherits` is explained at `DataBackups`.
     """
-    cluster = replace(inventory.load(path).taking(foreign), kept_disks=KeptDisks(disks))
+    cluster = replace(inventory.load(path).taking(foreign), kept_disks=KeptDisks(disks), given_up=frozenset(given_up))
     if inherits and cluster.data_backups:
         cluster = replace(cluster, data_backups=replace(cluster.data_backups, inherits=True))
     if name is not None:
@@ -278,19 +277,11 @@ class Session:
         """The `nodes` of the status. Unlike there, they are never missing: see `ask`."""
         return describe_nodes(self.ask().nodes, self.provider.instances())
 
-    def describe_volumes(self, nodes: Sequence[NodeStatus], fate: Fate | None = None) -> list[str]:
-        """A line for each of these nodes on which services have data. By default, the nodes leave the cluster."""
-        volumes = describe_volumes(self.ask(), nodes, fate or fate_of_leaving(self.cluster)) if nodes else []
-        return [f"{name}: {sentence}" for name, sentence in volumes]
-
-    def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
-        """The same, and the interrupted services, for the nodes that a pool loses with this size and this `plan`."""
-        view = read_swarm(self.provider)
-        if isinstance(view, Silence):
-            return []
-        nodes = [node for node in describe_nodes(view.nodes, self.provider.instances()) if node["pool"] == pool]
-        arguments = (self.cluster, view, nodes, plan, {pool: size})
-        return [f"{note.node}: {note.message}" for note in (*volume_notes(*arguments), *interruption_notes(*arguments))]
+    def survey_data(self) -> DataSurvey:
+        """BootstrapError as for `ask`."""
+        return DataSurvey.of(
+            self.cluster, self.provider, self.provider.control(), self.ask(), self.provider.instances()
+        )
 
     def drain(self, node_id: str, timeout: float) -> None:
         """Move all tasks off a node and keep it drained. BootstrapError if some still run after `timeout` seconds."""

@@ -42,6 +42,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         backup=build_backup(file.backup),
         data_backups=build_data_backups(file.backup),
         protect=file.protect,
+        version=file.version or 1,
         settings=provider.settings(settings),
         path=path,
     )

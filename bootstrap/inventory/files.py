@@ -7,6 +7,7 @@ import zlib
 from collections.abc import Iterator
 from pathlib import Path
 
+from bootstrap.agent.protocol.control import is_strict
 from bootstrap.inventory.draft import Draft
 from bootstrap.inventory.problems import Finding
 from bootstrap.inventory.redaction import file_looks_secret, quoted
@@ -66,8 +67,9 @@ def _read_stack(draft: Draft, name: str, block: StackBlock) -> None:
         dumped = {key for key, item in items.items() if item.is_dump}
         project = Project(block.env_file, block.registry or "") if block.compose else None
         env = block.env or {}
+        pins = is_strict(draft.file.version or 1)
         draft.stacks.append(
-            read_stack(name, files, env, draft.environ, draft.directory, dumped=dumped, project=project)
+            read_stack(name, files, env, draft.environ, draft.directory, dumped=dumped, project=project, pins=pins)
         )
 
 

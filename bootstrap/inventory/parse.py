@@ -77,7 +77,7 @@ def parse(text: str) -> tuple[Map, list[SyntaxProblem]]:
     if not roots or not isinstance(roots[0], Map) or not roots[0].entries:
         line, col = roots[0].place if roots else (1, 1)
         what = "the top level is not a map" if roots and not _blank(roots[0]) else "the file is empty"
-        raise Unreadable("E006", what, "start with `version: 1`, or run `bootstrap init`", line=line, col=col)
+        raise Unreadable("E006", what, "start with `version: 2`, or run `bootstrap init`", line=line, col=col)
     return roots[0], builder.syntax_problems
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.protocol.autoscale import Limits
+from bootstrap.agent.protocol.control import is_strict
+from bootstrap.agent.protocol.homes import User
 from bootstrap.agent.protocol.jobs import Overrides
 from bootstrap.agent.protocol.outline import MANAGERS as MANAGERS  # noqa: PLC0414 - part of the model
 from bootstrap.agent.protocol.outline import Outline, PoolOutline
@@ -304,6 +306,8 @@ class Stack:
     networks: Mapping[str, Declaration] = field(default_factory=dict)  # those that services use, by name in the swarm
     volumes: Mapping[str, Declaration] = field(default_factory=dict)  # likewise
     mounts: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # by service and volume: its path
+    users: tuple[User, ...] = ()  # the services with data
+    per_node: frozenset[str] = frozenset()  # the volumes with `x-per-node`, by name in the swarm
     databases: tuple[str, ...] = ()  # `texts` with only the services whose dumps are in `backup.data`
     needed: frozenset[str] = field(default=frozenset(), compare=False)  # of `missing`: without them, Docker refuses it
     encrypts: bool = False  # it creates an encrypted overlay network
@@ -373,6 +377,8 @@ class Cluster:
     protect: bool = False
     foreign: str = "refuse"  # for hosts in another swarm: refuse, adopt or leave it
     kept_disks: KeptDisks = KeptDisks.REFUSE
+    given_up: frozenset[str] = frozenset()  # the volumes and stacks whose data this run may lose
+    version: int = 1  # of the inventory
     settings: object = None
     path: Path | None = None
     engine: Callable[[], str] = field(default=lambda: engine_of(None), compare=False, repr=False)  # see engine_for
@@ -382,6 +388,10 @@ class Cluster:
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes the size of a pool."""
         return any(pool.follows_tasks for pool in self.pools)
+
+    @property
+    def is_strict(self) -> bool:
+        return is_strict(self.version)
 
     @property
     def has_builds(self) -> bool:

@@ -43,6 +43,7 @@ class Resource(ABC):
     immutable: ClassVar[frozenset[str]] = frozenset()  # fields whose change requires a replacement
     disruptive: ClassVar[Mapping[str, Disruption]] = {}  # the effect of a change, by field
     alone: ClassVar[bool] = False  # a failure only stops the resources that depend on this one
+    comes_first: ClassVar[bool] = False  # all other changes of a plan wait for its change
     digests: ClassVar[frozenset[str]] = frozenset()  # fields with a hash, of which plans only show that it changed
     meanings: ClassVar[Mapping[str, str]] = {}  # what the change of a field means, if its name does not say it
 

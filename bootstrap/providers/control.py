@@ -40,6 +40,7 @@ class ControlResource(Resource):
     registry_account: str | None = None  # on gcp: the service account whose tokens are the logins to its registries
     registry_fallback: bool | None = None  # on gcp: whether a login may be the managers' own token instead
     engine: str = field(default=NEWEST_ENGINE, compare=False, repr=False, kw_only=True)  # docker-ce of a new cluster
+    inventory_version: int = field(default=1, compare=False, repr=False, kw_only=True)  # later, `Homes` changes it
 
     @property
     @abstractmethod
@@ -59,6 +60,7 @@ class ControlResource(Resource):
             **self.apply_to(empty),
             "engine": self.engine,
             "limits_logs": True,
+            "inventory_version": self.inventory_version,
             "updated_by": "cli",
             "updated_at": now,
         }
@@ -94,7 +96,8 @@ def wanted_fields(cluster: Cluster, replacing: Replacement | None) -> dict[str, 
     settings = {"managers_target": target, "pools": pools, "rotate_every": cluster.rotate_every, "surge": replacing,
                 "backup": None if cluster.backup == Backup() else asdict(cluster.backup)}  # fmt: skip
     versions = {pool.docker.version for pool in cluster.groups}
-    return {**settings, "engine": (versions.pop() if len(versions) == 1 else None) or NEWEST_ENGINE}
+    engine = (versions.pop() if len(versions) == 1 else None) or NEWEST_ENGINE
+    return {**settings, "engine": engine, "inventory_version": cluster.version}
 
 
 def _scaling_rule(pool: Pool, cluster: Cluster) -> dict[str, Any]:

@@ -39,7 +39,7 @@ def moves_tasks(view: View) -> bool:
 
 def ask_interruptions(view: View, absences: Sequence[Absence]) -> list[Interruption]:
     if not absences or not has_services(view):
-        return [{"services": {}, "tasks": 0} for _ in absences]
+        return [{"services": {}, "with_data": [], "tasks": 0} for _ in absences]
     steps = [
         requests.Absence(nodes=[node["id"] for node in nodes], restart=restart, successors=successors)
         for nodes, restart, successors in absences
@@ -47,8 +47,8 @@ def ask_interruptions(view: View, absences: Sequence[Absence]) -> list[Interrupt
     return list(view.current_agent.call(verbs.INTERRUPTIONS, document=requests.Absences(steps=steps))["steps"])
 
 
-def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[tuple[str, str]]:
-    """(hostnames, sentence) for each service that is interrupted, although tasks are moved first.
+def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[tuple[str, str, bool]]:
+    """(hostnames, sentence, whether it may have data) for each service that is interrupted, although tasks are moved first.
 
     It raises no error, because a command must still work in a damaged cluster.
     """
@@ -57,11 +57,12 @@ def describe_interruptions(view: View, absences: Sequence[Absence]) -> Iterator[
     try:
         interruptions = ask_interruptions(view, absences)
     except BootstrapError as error:
-        yield names[0], f"it is unknown which services are interrupted ({error.what})"
+        yield names[0], f"it is unknown which services are interrupted ({error.what})", True
         return
     for name, step in zip(names, interruptions, strict=True):
         yield from (
-            (name, f"service {service} will be interrupted: {why}") for service, why in step["services"].items()
+            (name, f"service {service} will be interrupted: {why}", service in step["with_data"])
+            for service, why in step["services"].items()
         )
 
 

@@ -30,9 +30,9 @@ from bootstrap.swarm.variables import digest_variables
 from bootstrap.swarm.view import View
 
 HASH_ROUNDS = 100_000
-# Seconds: a login may take 420, the trial of `https` 300, moves, ports and old networks 180, `docker stack deploy` 300 and an
-# update 30; then the cleanup.
-DEPLOY_TIMEOUT = 1300.0
+# Seconds: a login may take 420, the trial of `https` 300, moves, ports and old networks 180, former users of volumes
+# 300, `docker stack deploy` 300 and an update 30; then the cleanup.
+DEPLOY_TIMEOUT = 1600.0
 
 
 @dataclass(frozen=True)
@@ -92,6 +92,7 @@ class SwarmStack(Resource):
     healthy_timeout: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # see Migrator
     kept_release: str = field(default="", compare=False, repr=False, kw_only=True)  # see `_find_kept_release`
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)  # see Deployment
+    former: Mapping[str, list[str]] = field(default_factory=dict, compare=False, repr=False, kw_only=True)  # likewise
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -132,6 +133,8 @@ class SwarmStack(Resource):
         document = deployment(self.stack, self.logins, services)
         if self.kept_release:
             document["release"] = self.kept_release
+        if self.former:
+            document["former"] = self.former
         return document
 
     def _deploy(self, old: Self | None) -> None:
@@ -205,6 +208,7 @@ def _without_services(stack: Stack, names: Collection[str]) -> Stack:
         scalable=tuple(map(remove, stack.scalable)),
         ports={name: ports for name, ports in stack.ports.items() if name not in names},
         replicas={name: replicas for name, replicas in stack.replicas.items() if name not in names},
+        users=tuple(user for user in stack.users if user["name"].removeprefix(f"{stack.name}_") not in names),
     )
 
 
@@ -227,6 +231,7 @@ def _describe_files(stack: Stack, logins: Mapping[str, Login]) -> Deployment:
         },
         "scalable": list(stack.scalable),
         "built": dict(stack.built),
+        "written": {user["name"]: user["written"] for user in stack.users},
     }
 
 

@@ -9,7 +9,6 @@ import pytest
 from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.disks import DiskSurvey, check_disks
-from bootstrap.core.health.volumes import _find_emptied
 from bootstrap.core.plan.disks import DataDisk, plan_disks
 from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
@@ -18,7 +17,6 @@ from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance
 from bootstrap.providers.disks import Disk, with_former_disks
 from bootstrap.swarm.view import View
-from bootstrap.swarm.volumes import Fate, _describe
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.machine_report import machine_state
 from tests.fakes.report import report
@@ -255,20 +253,6 @@ def test_the_status_names_disks_that_are_lost_missing_or_held(cloud):
     found = DiskSurvey(inventory(3), cloud.stored["disks"], [held]).problems()
 
     assert [one.code for one in found] == ["disk_lost", "disk_waiting", "disk_missing"]
-
-
-def test_only_named_volumes_are_said_to_stay_on_a_disk():
-    kept, deleted = _describe({"db": ["/srv/logs", "rows"]}, Fate.DELETED, "db-1")
-
-    assert kept.startswith("service db (rows) has data on this node; this data stays on disk db-1")
-    assert deleted == f"service db (/srv/logs) has data on this node; {Fate.DELETED}"
-
-
-def test_a_smaller_count_empties_only_the_last_node():
-    common = {"pool": "db", "role": "worker", "availability": "active"}
-    nodes = [{**common, "id": one, "instance": one, "labels": {"bootstrap.disk": one}} for one in ("db-1", "db-2")]
-
-    assert _find_emptied(inventory(1), nodes, diff("prod", [], []), {}) == {Fate.DELETED: nodes[1:]}
 
 
 GROWING = {"data_disk": {**WELL, "growing": True}}

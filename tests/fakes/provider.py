@@ -236,8 +236,8 @@ class FakeRunner:
         if verb == "configure-swarm":
             world.options = document
             return document
-        if verb == "volumes":
-            return {"volumes": {f"n-{name}": found for name, found in world.volumes.items() if f"n-{name}" in rest}}
+        if verb == "mounted":
+            return describe_mounted(world.volumes)
         if verb in {"interruptions", "await-tasks", "spread", "failed-tasks", "grace-periods"}:
             return self._describe_tasks(verb, document)
         if verb == "backup":
@@ -261,7 +261,11 @@ class FakeRunner:
             task = {"node": "n-prod-web-1", "state": "failed", "time": "2026-01-01T00:00:00Z", "lines": ["panic"]}
             return {"tasks": [{**task, "service": name} for name in document["services"]]}
         counts = [sum(self.world.tasks.get(key[2:], 0) for key in one["nodes"]) for one in document.get("steps", ())]
-        steps = [{"tasks": count, "services": self.world.interrupted if count else {}} for count in counts]
+        with_data = [service for services in self.world.volumes.values() for service in services]
+        steps = [
+            {"tasks": count, "with_data": with_data, "services": self.world.interrupted if count else {}}
+            for count in counts
+        ]
         return {"interruptions": {"steps": steps}, "await-tasks": {"late": []}, "spread": {"services": []}}[verb]
 
     def _back_up(self, rest: list[str], document: dict[str, Any]) -> dict[str, Any]:
@@ -519,3 +523,18 @@ class FakeProvider:
 
     def _slots(self, extra_zone: str | None = None) -> list[Slot]:
         return list(all_slots(self.cluster, self._groups(extra_zone)))
+
+
+def describe_mounted(volumes):
+    """The answer of `mounted` for unpinned services. `volumes` has their names, by hostname and service."""
+    found = [(host, service, names) for host, services in volumes.items() for service, names in services.items()]
+    plain = {"stack": "", "pinned": [], "constraints": [], "is_global": False, "is_stopped": False}
+    users = [
+        {**plain, "name": own, "mounts": dict.fromkeys(names, "local"), "written": names} for _, own, names in found
+    ]
+    uses = [
+        {"service": service, "source": name, "node": f"n-{host}", "is_live": True, "started": ""}
+        for host, service, names in found
+        for name in names
+    ]
+    return {"users": users, "uses": uses, "facts": {}}

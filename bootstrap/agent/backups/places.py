@@ -8,6 +8,7 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader.workload import PRESENT, facts_of
 from bootstrap.agent.protocol.constraints import all_hold
+from bootstrap.agent.protocol.homes import PIN_SERVICES, list_pinned
 from bootstrap.agent.protocol.https import PROXY
 from bootstrap.agent.protocol.machine import MachineReport
 from bootstrap.agent.protocol.names import JOB_PREFIXES, LABEL_DISK
@@ -64,7 +65,7 @@ def _list_links(spec: Spec) -> set[tuple[str, str]]:
     return networks | ({("stack", stack)} if (stack := stack_of(spec)) else set())
 
 
-def _describe_mount(users: Sequence[Spec], volume: str) -> Spec:
+def describe_mount(users: Sequence[Spec], volume: str) -> Spec:
     """The whole volume, with the options with which its services would create it."""
     mount = _find_mount(template_of(users[0]), volume) if users else None
     if mount is None:
@@ -88,7 +89,12 @@ def _list_active(engine: Engine) -> list[Spec]:
 
 def find_pinned(engine: Engine, users: Sequence[Spec], volume: str) -> Place:
     """The only place in which these services can find the volume. Raises AgentError if they could start elsewhere."""
-    return _pin(engine, users, _describe_mount(users, volume))
+    return _pin(engine, list_at_home(users, volume) or users, describe_mount(users, volume))
+
+
+def list_at_home(users: Iterable[Spec], volume: str) -> list[Spec]:
+    """The services that are pinned to the volume's home."""
+    return [spec for spec in users if volume in list_pinned(template_of(spec).constraints)]
 
 
 def list_written(engine: Engine, specs: Sequence[Spec], service: str) -> list[Place]:
@@ -115,7 +121,7 @@ def _pin(engine: Engine, users: Sequence[Spec], mount: Spec) -> Place:
     running = {task.node_id for task in _list_tasks(engine, users, name) if task.is_serving}
     if not is_shared(mount) and len(nodes := running.union(possible)) > 1:
         what = f"the services of the volume {name} can run on {len(nodes)} nodes, but it is only on one"
-        fix = "add the constraint that `bootstrap validate FILE` shows to " + ", ".join(spec["Name"] for spec in users)
+        fix = PIN_SERVICES
         raise AgentError(what, fix=fix, code="not_pinned")
     return {"node": possible[0], "mount": mount}
 
@@ -126,11 +132,13 @@ def _list_tasks(engine: Engine, users: Sequence[Spec], volume: str) -> list[Task
 
 def find_in_use(engine: Engine, users: Sequence[Spec], volume: str, last_node: str) -> Place:
     """The place in which tasks use the volume, or have last used it. `last_node` is that of the last backup."""
-    mount = _describe_mount(users, volume)
+    if list_at_home(users, volume):  # the last task and the last backup can be from a former home
+        return find_pinned(engine, users, volume)
+    mount = describe_mount(users, volume)
     tasks = _list_tasks(engine, users, volume)
     running = sorted({task.node_id for task in tasks if task.is_serving})
     if len(running) > 1 and not is_shared(mount):
-        fix = "pin its services to one node, or use a volume on a file server"
+        fix = f"{PIN_SERVICES}; or use a volume on a file server"
         raise AgentError(f"{len(running)} nodes each have their own volume {volume}", fix=fix, code="not_pinned")
     started = sorted((task for task in tasks if task.container_id), key=lambda task: task.reached)
     known = {

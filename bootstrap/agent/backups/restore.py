@@ -17,10 +17,11 @@ from bootstrap.agent.protocol.backups import (
     Result,
     Snapshot,
 )
+from bootstrap.agent.protocol.homes import INCOMPLETE, name_mark
 from bootstrap.agent.stacks.runner import START_TIMEOUT
 from bootstrap.agent.swarm.specs import Spec
 
-from . import failures, places, scripts, templates, trial
+from . import failures, move, places, scripts, templates, trial
 from .databases import ACCOUNT, DATABASES, ERROR_COUNT, MAX_ERRORS
 from .steps import DUMP_PATIENCE, LOAD_PATIENCE, Steps, Superseded, is_transient
 from .stored import CONFIGS, Ledger, list_missing
@@ -44,8 +45,10 @@ _NOT_RUNNING = (
 
 def restore(steps: Steps) -> Snapshot | None:
     """Returns the saved state."""
-    if steps.run["epoch"] != steps.context.store.read()[0]["epoch"]:  # the ledger may be from a backup of the swarm
-        raise AgentError("the swarm was recovered meanwhile", code="recovered")
+    steps.require_same_swarm()
+    if "relocation" in steps.run:
+        _restore_elsewhere(steps)
+        return None
     is_loaded = steps.item["kind"] != VOLUME and not steps.run.get("into")
     if is_loaded and not steps.jobs.has_begun("load"):
         _require_database(steps)
@@ -64,6 +67,25 @@ def restore(steps: Steps) -> Snapshot | None:
     else:
         steps.jobs.run("load", partial(_describe_files, steps), _TIMEOUT)
     return saved
+
+
+def _restore_elsewhere(steps: Steps) -> None:
+    """The home is lost. A database must run to load its dump, so it gets the new home while its clients are stopped."""
+    specs = places.read_specs(steps.engine)
+    move.claim(steps)
+    if steps.item["kind"] == VOLUME:
+        mount = places.describe_mount(places.find_users(specs, steps.name), steps.name)
+        steps.fix_place(lambda: {"node": steps.run["relocation"]["node"], "mount": mount})
+        steps.jobs.run("load", partial(_describe_files, steps), _TIMEOUT)
+    else:
+        _stop(steps, places.find_clients(specs, steps.name, steps.item["clients"]))
+        _save_present_state(steps)
+    move.complete(steps)
+    move.switch(steps)
+    if steps.item["kind"] != VOLUME:
+        if not steps.jobs.has_begun("load"):
+            _require_database(steps)
+        _load(steps)
 
 
 def _is_new(steps: Steps) -> bool:
@@ -165,8 +187,10 @@ def _describe_files(steps: Steps) -> tuple[str, list[Spec]]:
 
     restic would delete the excluded paths, since the snapshot lacks them.
     """
-    place, inside = steps.run["place"], f"{repository.VOLUMES}/{steps.name}" if steps.item["kind"] == VOLUME else ""
+    place, inside = steps.run["place"], f"{repository.VOLUMES}/{steps.source}" if steps.item["kind"] == VOLUME else ""
     kept = [] if steps.run.get("into") or _is_new(steps) else steps.list_exclusions()
+    if "relocation" in steps.run:
+        kept = [f"--exclude={inside}/{name_mark(INCOMPLETE)}"]
     arguments = [steps.run["snapshot"], f"--target={_TARGET}", *kept]
     mount = {**place["mount"], "Target": _TARGET + inside}
     return place["node"], [templates.describe_restic(steps.settings, scripts.RESTORE_FILES, arguments, {}, [mount])]
@@ -203,7 +227,8 @@ def _find_skipped(lines: list[str]) -> list[str]:
 
 def with_end(steps: Steps, result: Result, code: str, ledger: Ledger) -> Ledger:
     restoration = ledger["restoration"]
-    is_refused = code == failures.REFUSED and not steps.run.get("continues") and steps.item["database"]
+    has_written = steps.run.get("continues") or steps.run.get("switching")
+    is_refused = code == failures.REFUSED and not has_written and steps.item["database"]
     if restoration is None or is_refused or (result["error"] and (restoration["into"] or not restoration["touched"])):
         return {**ledger, "restoration": None}
     if result["error"]:

@@ -1,4 +1,4 @@
-"""Carry out a run, and record its result: a backup, a trial, a restore, or the repository's upkeep."""
+"""Carry out a run, and record its result: a backup, a trial, a restore, a move, or the repository's upkeep."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from bootstrap.agent.protocol.backups import (
     FORGET,
     GOOD,
     INCOMPLETE,
+    MOVE,
     NO_ROOM,
     NOT_LOADED,
     RESTORE,
@@ -25,7 +26,7 @@ from bootstrap.agent.protocol.backups import (
 from bootstrap.agent.stacks.runner import START_TIMEOUT
 from bootstrap.agent.swarm.specs import Spec
 
-from . import failures, places, restore, scripts, templates, trial
+from . import failures, move, places, restore, scripts, templates, trial
 from .schedule import CHECK_INTERVAL, is_due
 from .steps import Steps, is_transient
 from .stored import (
@@ -54,11 +55,9 @@ _AFTER_TRIAL = {
 
 def carry_out(steps: Steps) -> None:
     """Raises Superseded, and errors of the swarm or the store, after which the run can continue."""
-    action = {BACKUP: _back_up, TEST: _test, RESTORE: restore.restore, FORGET: _forget, CHECK: _check}[
-        steps.run["kind"]
-    ]
+    actions = {BACKUP: _back_up, TEST: _test, RESTORE: restore.restore, MOVE: move.move, FORGET: _forget, CHECK: _check}
     try:
-        snapshot = action(steps)
+        snapshot = actions[steps.run["kind"]](steps)
     except RETRYABLE as error:
         if is_transient(error):
             raise
@@ -233,18 +232,25 @@ def _end(steps: Steps, result: Result, code: str) -> None:
     def edit(ledger: Ledger) -> Ledger:
         if kind == RESTORE:
             ledger = with_restored(restore.with_end(steps, result, code, ledger), restored, steps.context.clock.wall())
+        elif kind == MOVE:
+            ledger = with_restored(ledger, [] if error else _list_moved(steps), steps.context.clock.wall())
         elif kind != TEST:
             ledger = _with_record(steps, error, code, ledger)
         ledger = {**ledger, "aborted": sorted({*ledger["aborted"], *heirs, *([steps.name] if steps.skipped else [])})}
         return with_result(with_trust(ledger, trusted), steps.run, result)
 
     steps.change(edit)
-    what = f"{kind} {steps.name}" if kind in (BACKUP, TEST, RESTORE) else f"{kind} of backups"
+    what = f"{kind} {steps.name}" if kind in (BACKUP, TEST, RESTORE, MOVE) else f"{kind} of backups"
     detail = error or (f"it has kept going after errors; the first was: {steps.skipped[0]}" if steps.skipped else "")
     log(f"{what}: {detail or 'done'}")
-    if (error and code != NO_ROOM) or kind == RESTORE:
+    if (error and code != NO_ROOM) or kind in (RESTORE, MOVE):
         outcome = "failed" if detail else "done"
         steps.context.record(what, epoch=steps.run.get("epoch", 0), outcome=outcome, detail=detail)
+
+
+def _list_moved(steps: Steps) -> list[str]:
+    """The volumes of a move, and their services."""
+    return [name for volume, home in steps.run["relocation"]["homes"].items() for name in (volume, *home["services"])]
 
 
 def _with_record(steps: Steps, error: str, code: str, ledger: Ledger) -> Ledger:

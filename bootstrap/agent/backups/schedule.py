@@ -33,6 +33,7 @@ from .stored import (
     list_aborted,
     list_expired,
     list_missing,
+    list_moves,
     upkeep_key,
 )
 
@@ -135,6 +136,7 @@ def describe(stored: Stored, now: float, reports: Collection[MachineReport] = ()
         "items": {name: _describe_item(stored, name, reports) for name in settings["items"]},
         "upkeep": {kind: _attempts(find_record(settings, ledger["records"], upkeep_key(kind))) for kind in kinds},
         "running": ledger["active"]["name"].lstrip("/") if ledger["active"] else None,
+        "moving": {run["name"]: run["id"] for run in list_moves(ledger)},
         "restoration": ledger["restoration"],
         "unreported": unreported[1] if (unreported := find_unreported(ledger, now)) else None,
         "at": settings["at"],

@@ -7,6 +7,7 @@ memory. So a dump needs no disk space, and the database's image never gets the k
 from __future__ import annotations
 
 from bootstrap.agent.health.repository import MARK
+from bootstrap.agent.protocol.homes import INCOMPLETE, RETIRED, name_mark
 
 PIPES = "/bootstrap-pipe"
 ROOM = "/bootstrap-room"  # a volume on the disk of a trial
@@ -81,6 +82,25 @@ set -- --stdin-filename "$1" --stdin-from-command -- sh -c 'cat "$0" && test -e 
 RESTORE_FILES = f'{_PRELUDE}once restic restore --quiet --no-lock --sparse --delete "$@"\n'
 RESTORE_DUMP = f'{_PRELUDE}mkfifo -m 666 "$pipe" && once restic dump --quiet --no-lock "$1" "/$2" >"$pipe"\n'
 REQUIRE_EMPTY = f'names=$(ls -A "$1") || exit; case $names in "" | lost+found) ;; *) exit {EXIT_NOT_EMPTY} ;; esac\n'
+# The arguments of the next five are the folders of volumes. The snapshots of a move lack the tag of backups.
+_MOVED = '--host "$CLUSTER" --tag bootstrap-move'
+CLAIM = f"""\
+for folder; do
+  [ ! -e "$folder/{name_mark(INCOMPLETE)}" ] || continue
+  names=$(ls -A "$folder") || exit; case $names in "" | lost+found) ;; *) exit {EXIT_NOT_EMPTY} ;; esac
+done
+for folder; do
+  : >"$folder/{name_mark(INCOMPLETE)}" && find "$folder" -mindepth 1 ! -name {name_mark(INCOMPLETE)} -delete || exit
+done
+sync
+"""
+# With --force, restic also reads files whose times have not changed, as after writes through a memory map.
+SEND = f'{_PRELUDE}{_SAVE}unlocked save --force {_MOVED} --tag "$TAGS" "$@"\n'
+RECEIVE = f'{_PRELUDE}once restic restore latest --tag "$TAGS" --quiet --no-lock --sparse --verify --target /\n'
+COMPLETE = f'sync; for folder; do rm -f "$folder/{name_mark(INCOMPLETE)}" || exit; done; sync\n'
+RETIRE = f"""{_PRELUDE}for folder; do : >"$folder/{name_mark(RETIRED)}" || exit; done; sync
+[ -z "$FORGETS" ] || briefly forget --quiet {_MOVED} --unsafe-allow-remove-all >&2
+"""
 RESTIC = f'{_PRELUDE}run "$@" >&2\n'
 
 # In the database's image. A pipeline fails if any of its commands does, as far as the image's shells support that.

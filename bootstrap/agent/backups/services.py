@@ -35,7 +35,7 @@ def _read(engine: Engine, names: Collection[str]) -> list[Service]:
     return [service for service in list_services(engine) if service.name in names and not service.is_job]
 
 
-def _write(context: Context, service: Service, spec: Spec) -> None:
+def write(context: Context, service: Service, spec: Spec) -> None:
     """The ledger forgets a service only after both writes, since the second one starts its tasks."""
     is_written = writes.rewrite(context, service, spec)
     written = find_service(context.engine, service.id) if is_written and not is_stopped(spec) else None
@@ -83,7 +83,7 @@ def stop(
         if running and is_steady and witnesses.are_ready(running):
             CONFIGS.change(engine, partial(_with_stopped, running, by))
             for service in running:
-                _write(context, service, with_replicas(with_stop(service.spec), 0))
+                write(context, service, with_replicas(with_stop(service.spec), 0))
             witnesses.begin()
         elif not running and not witnesses.see_containers(names, services) and _finish(context, services):
             return
@@ -149,7 +149,7 @@ def start_released(context: Context, names: Collection[str]) -> None:
         # A deployment during the stop removes the mark, and keeps the 0.
         is_left = is_stopped(spec) or _find_half_written(service)
         if stopped and (is_left or (stopped["replicas"] and not replicas_of(spec))):
-            _write(context, service, with_replicas(without_stop(spec), replicas_of(spec) or stopped["replicas"]))
+            write(context, service, with_replicas(without_stop(spec), replicas_of(spec) or stopped["replicas"]))
             log(f"service {service.name} is started again")
             started.append(service.name)
     _replace_previous(context, started)
@@ -183,7 +183,7 @@ def _replace_previous(context: Context, names: Collection[str]) -> None:
     while waiting and context.clock.now() < end:
         for service in _read(engine, waiting):
             if not read_move(service.spec) and _is_ready(engine, service):
-                _write(context, service, service.spec)
+                write(context, service, service.spec)
                 waiting.remove(service.name)
         context.clock.sleep(0.2 if waiting else 0)
 

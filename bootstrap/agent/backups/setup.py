@@ -21,7 +21,7 @@ from bootstrap.agent.swarm.specs import Spec
 
 from . import cleanup, places, services
 from .jobs import Jobs
-from .stored import CONFIGS, Ledger, Place, Settings, Stored, find_overwritten, list_missing
+from .stored import CONFIGS, Ledger, Place, Settings, Stored, find_overwritten, list_missing, refuse_during_move
 
 _COMMAND_TIMEOUT = 3600.0  # seconds after which the leader removes the jobs and secrets of a killed command
 _NOT_EMPTY = (
@@ -149,6 +149,7 @@ def remove(context: Context) -> None:
     engine = context.engine
     if (stored := CONFIGS.read(engine)) is None:
         return
+    refuse_during_move(stored.ledger)
     if name := find_overwritten(stored.ledger):
         fix = "complete it, or give up with `bootstrap restore FILE --abort`"
         raise AgentError(f"the restore of {name} has not ended", fix=fix, code="restore_unfinished")

@@ -10,7 +10,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.health import repository
-from bootstrap.agent.protocol.backups import RESTORE, VOLUME, Item, Snapshot
+from bootstrap.agent.protocol.backups import MOVE, RESTORE, VOLUME, Item, Snapshot
 from bootstrap.agent.protocol.machine import REPORT_PORT, MachineReport
 from bootstrap.agent.reports.inbox import Inbox
 from bootstrap.agent.swarm.specs import Spec
@@ -41,6 +41,7 @@ class Steps:
         self.context, self.engine, self.stored, self.settings = context, context.engine, stored, stored.settings
         self.run, self.name, self._leads, self.inbox = run, run["name"], leads, inbox
         self.jobs = jobs.Jobs(context, stored.settings, run["id"], self.check)
+        self.source = run.get("source") or self.name  # the name in the paths of the snapshot
         self.record = find_record(stored.settings, stored.ledger["records"], self.name)
         self._kept_stopped: list[str] = []
         self._watched: Task | None = None
@@ -62,6 +63,11 @@ class Steps:
             services.require_stopped(self.engine, self._kept_stopped)
         if self._watched and not self.read_again(self._watched).is_serving:
             raise AgentError(f"the task of service {self.name} has ended", code="no_database")
+
+    def require_same_swarm(self) -> None:
+        """The ledger may be from a backup of the swarm."""
+        if self.run["epoch"] != self.context.store.read()[0]["epoch"]:
+            raise AgentError("the swarm was recovered meanwhile", code="recovered")
 
     @contextmanager
     def watching(self, database: Task) -> Iterator[None]:
@@ -119,24 +125,30 @@ class Steps:
 
     def _stop(self, specs: list[Spec], names: list[str]) -> None:
         self._mark_stopping(True)
-        if self.item["kind"] == VOLUME:
-            self._await_former_users({spec["Name"] for spec in specs})
+        for volume in self._list_volumes():
+            self._await_former_users(volume, {spec["Name"] for spec in specs})
         if specs:
             witnesses = Witnesses(self.context, self.inbox, self.run, self.change)
             services.stop(self.context, witnesses, names, self.name, self.check, is_urgent=self.run["kind"] == RESTORE)
         self._mark_stopping(False)
 
+    def _list_volumes(self) -> list[str]:
+        """Those whose files this run reads or writes."""
+        if self.run["kind"] == MOVE:
+            return list(self.run["relocation"]["homes"])
+        return [self.name] if self.item["kind"] == VOLUME else []
+
     def _mark_stopping(self, is_stopping: bool) -> None:
         self.run = {**self.run, "stopping": is_stopping, "question": None}
         self.change(lambda ledger: {**ledger, "active": self.run})
 
-    def _await_former_users(self, users: set[str]) -> None:
+    def _await_former_users(self, volume: str, users: set[str]) -> None:
         """A container outlasts the removal of its service, and an update that takes the volume away."""
         node, end = self.run["place"]["node"], self.context.clock.now() + services.STOP_TIMEOUT
-        while former := places.list_mounting(self.engine, node, self.inbox.get(node), self.name) - users:
+        while former := places.list_mounting(self.engine, node, self.inbox.get(node), volume) - users:
             if self.context.clock.now() >= end:
                 what = f"a container of {min(former)} still uses the volume, although that service does not have it any more"
-                fix = f"`bootstrap ssh FILE {node} -- docker ps --filter volume={self.name}` shows it"
+                fix = f"`bootstrap ssh FILE {node} -- docker ps --filter volume={volume}` shows it"
                 raise AgentError(what, fix=fix, code="not_stopped")
             self.context.clock.sleep(1)
             self.check()
@@ -188,7 +200,7 @@ class Steps:
         """restic's options. As in .gitignore, a pattern matches in any folder unless it has a slash before its end."""
         patterns = (pattern.rstrip("/") for pattern in self.item.get("exclude", ()))
         paths = (pattern.removeprefix("./").lstrip("/") if "/" in pattern else f"**/{pattern}" for pattern in patterns)
-        return [f"--exclude={repository.VOLUMES}/{self.name}/{path}" for path in paths]
+        return [f"--exclude={repository.VOLUMES}/{self.source}/{path}" for path in paths]
 
     def describe_client(self, database: Task, script: str, arguments: list[str], variables: dict[str, int]) -> Spec:
         """The job that dumps or loads. Only a user's commands can need the database's volumes."""
@@ -197,7 +209,7 @@ class Steps:
 
     def describe_reading(self, pipe: str) -> Spec:
         """The job that writes the run's snapshot into a pipe."""
-        arguments = [self.run["snapshot"], f"{self.name}.dump"]
+        arguments = [self.run["snapshot"], f"{self.source}.dump"]
         return templates.describe_restic(
             self.settings, scripts.RESTORE_DUMP, arguments, {"RUN": pipe}, [templates.PIPES]
         )

@@ -7,10 +7,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypedDict, cast
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.errors import Unavailable
+from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.protocol.backups import (
     DOUBTFUL,
     GOOD,
+    MOVE,
     SUSPECT,
     Answer,
     Attempts,
@@ -68,6 +69,7 @@ class Run(Request, total=False):
     stopping: bool  # it waits for the containers of its services; false once they have ended
     question: Question | None  # for the command line: see witnesses.py
     answer: Answer
+    switching: bool  # the new homes have the data, so the run must not fail any more
 
 
 class Record(Attempts):
@@ -174,6 +176,16 @@ def list_expired(stored: Stored) -> list[str]:
     return [
         key for name, record in records.items() if record["keep"] == items[name]["keep"] for key in record["expired"]
     ]
+
+
+def list_moves(present: Ledger) -> list[Run]:
+    return [run for run in (present["active"], *present["queue"]) if run and run["kind"] == MOVE]
+
+
+def refuse_during_move(present: Ledger) -> None:
+    for run in list_moves(present):
+        what = f"the volumes of {run['name']} are being moved"
+        raise AgentError(what, fix="run the same command again when that has ended", code="change_in_flight")
 
 
 def find_overwritten(present: Ledger) -> str | None:

@@ -1,4 +1,4 @@
-"""The verb `data`: ask the leader for a backup, a trial or a restore, wait for it, and manage the settings."""
+"""The verb `data`: ask the leader for a backup, a trial, a restore or a move, wait for it, and manage the settings."""
 
 from __future__ import annotations
 
@@ -13,11 +13,13 @@ from bootstrap.agent.backups.stored import (
     CONFIGS,
     Ledger,
     Run,
+    Stored,
     find_overwritten,
     find_record,
     find_unreported,
     list_failed,
     list_missing,
+    refuse_during_move,
     with_epoch,
     with_result,
 )
@@ -26,6 +28,7 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.backups import (
     BACKUP,
     INCOMPLETE,
+    MOVE,
     RESTORE,
     TEST,
     VOLUME,
@@ -53,6 +56,11 @@ _STEPS = {
     "trial": "loading the backup in a trial",
     "save": "saving",
     "load": "restoring",
+    "claim": "checking the new node",
+    "warm": "copying while the services run",
+    "copy": "writing and verifying the copy",
+    "complete": "moving the home",
+    "retire": "retiring the old copy",
 }
 
 
@@ -108,13 +116,16 @@ def request(context: Context, wanted: Request) -> str:
     """Returns the ID of the run. If the same restore is running, or has ended without its command, this is its ID."""
     stored = CONFIGS.read_existing(context.engine)
     run = cast("Run", {**wanted, "id": os.urandom(4).hex(), "requested": True})
-    if (wanted["kind"] == BACKUP or wanted.get("save")) and not stored.settings["writes"]:
+    if (wanted["kind"] in (BACKUP, MOVE) or wanted.get("save")) and not stored.settings["writes"]:
         fix = (
             "give it its own `backup.to` and leave out `backup.access: read`"
-            if wanted["kind"] == BACKUP
+            if wanted["kind"] != RESTORE
             else "add --no-save"
         )
         raise AgentError("this cluster does not write to its repository", fix=fix, code="foreign_repository")
+    if wanted["kind"] == MOVE:
+        CONFIGS.change(context.engine, partial(_with_move, {**run, "epoch": context.store.read()[0]["epoch"]}))
+        return run["id"]
     if wanted["kind"] in (BACKUP, TEST):
         if wanted["kind"] == BACKUP and list_missing(stored):
             raise AgentError(
@@ -122,6 +133,10 @@ def request(context: Context, wanted: Request) -> str:
             )
         CONFIGS.change(context.engine, partial(_with_queued, with_epoch(context, run)))
         return run["id"]
+    return _request_restore(context, stored, run)
+
+
+def _request_restore(context: Context, stored: Stored, run: Run) -> str:
     unreported = find_unreported(stored.ledger, context.clock.wall())
     if unreported and _identify(unreported[1]) == _identify(run):
         return unreported[0]
@@ -171,8 +186,16 @@ def _with_queued(run: Run, ledger: Ledger) -> Ledger:
     return {**ledger, "active": None if gives_way else active, "queue": [*ledger["queue"], run]}
 
 
+def _with_move(run: Run, ledger: Ledger) -> Ledger:
+    refuse_during_move(ledger)
+    if ledger["restoration"]:
+        raise _refuse(ledger["restoration"])
+    return _with_queued(run, ledger)
+
+
 def _with_restore(run: Run, ledger: Ledger, *, is_new: bool) -> Ledger:
     """A restore does not wait for other runs: it cancels them. The schedule makes up for them."""
+    refuse_during_move(ledger)
     before, into = ledger["restoration"], run.get("into", "")
     is_same = before is not None and (before["name"], before["into"]) == (run["name"], into)
     is_running = any(not _skips_step(run, other, ledger) for other in _list_restores(ledger))
@@ -236,7 +259,7 @@ def _describe_work(context: Context, ledger: Ledger, run_id: str) -> str:
     active = ledger["active"]
     if active is None or active["id"] != run_id:
         return (
-            f"waiting for the {active['kind']} of {active['name'] if active['kind'] in (BACKUP, TEST) else 'the repository'}"
+            f"waiting for the {active['kind']} of {active['name'] if active['kind'] in (BACKUP, TEST, MOVE) else 'the repository'}"
             if active
             else ""
         )

@@ -72,7 +72,7 @@ def restore(context: Context, request: requests.Restore) -> answers.Restored:
 
     from bootstrap.agent.recovery.restore import restore as restore_swarm
 
-    return restore_swarm(context, b64decode(request["backup"]), str(request.get("key") or ""))
+    return restore_swarm(context, b64decode(request["backup"]), str(request.get("key") or ""), request.get("volumes"))
 
 
 def leave(context: Context, force: bool) -> answers.Done:
@@ -140,12 +140,6 @@ def list_reported_volumes(_: Context) -> Any:
     from bootstrap.agent.reports.volumes import list_received
 
     return list_received()
-
-
-def find_volumes(context: Context, node_ids: list[str]) -> Any:
-    from bootstrap.agent.stacks import volumes
-
-    return {"volumes": volumes.find_volumes(context.engine, node_ids)}
 
 
 def compare_volumes(context: Context, wanted: dict[str, requests.Volume]) -> Any:

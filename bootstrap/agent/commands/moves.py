@@ -9,6 +9,7 @@ from bootstrap.agent.protocol.answers import Emptied, Interruption, SpreadServic
 from bootstrap.agent.protocol.report import LateService
 from bootstrap.agent.protocol.requests import Absences, Spread
 from bootstrap.agent.stacks import record, tasks
+from bootstrap.agent.stacks.mounts import list_written
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.tasks import try_list_tasks
 
@@ -24,6 +25,7 @@ def list_interruptions(context: Context, request: Absences) -> dict[str, list[In
                 "services": layout.find_interruptions(
                     step["nodes"], restart=step["restart"], successors=step["successors"]
                 ),
+                "with_data": sorted(own.name for own in layout.services.values() if list_written(own.template)),
                 "tasks": sum(counts.get(node, 0) for counts in layout.counts.values() for node in step["nodes"]),
             }
             for step in request["steps"]

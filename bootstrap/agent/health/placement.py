@@ -25,10 +25,13 @@ from bootstrap.agent.health import (
 )
 from bootstrap.agent.protocol.constraints import all_hold, holds, key_of
 from bootstrap.agent.protocol.control import NO_CONTROL
-from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE
+from bootstrap.agent.protocol.homes import list_housed, list_pinned
+from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_HOME, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE
 from bootstrap.agent.protocol.outline import MANAGERS, PoolOutline
 from bootstrap.agent.protocol.report import Unplaced
 from bootstrap.agent.protocol.status import NodeStatus
+
+from . import homes
 
 Absence = Problem  # of a node or machine, with a message that continues "the tasks wait for"
 _Rules = tuple[str, ...]  # placement constraints
@@ -40,6 +43,14 @@ _SCHEDULING_TIME = 15.0  # seconds in which swarm places a task once there is ro
 _LABELS = "node.labels."
 _UNFORESEEN = ("engine.labels.", "node.ip")  # what is not known of a machine before it exists
 _ARCHITECTURES = ("x86_64", "aarch64")
+
+
+def advise_room(facts: Facts, service: str, constraints: Iterable[str]) -> str:
+    """The cure for tasks that fit on no node. Another node is of no use to a service with a home."""
+    if not list_pinned(constraints):
+        return CHANGE_SERVICE
+    move = facts.command("move", service, "NODE")
+    return f"it runs only at the home of its volumes: check that this node is active and has room, or run `{move}`"
 
 
 def find_awaited(facts: Facts, service: str, unplaced: Unplaced) -> Absence | None:
@@ -84,6 +95,8 @@ def find_cause(facts: Facts, unplaced: Unplaced) -> Absence | None:
 
 @once
 def _find_cause(facts: Facts, rules: _Rules) -> Absence | None:
+    if lost := homes.find_awaited(facts, rules):
+        return replace(lost, message=f"its {lost.subject}")
     suited = _find_suited(facts, rules)
     drained = list(filter(_is_drained, suited))
     cause = find_absence(facts, (node for node in suited if not _is_drained(node)))
@@ -167,7 +180,8 @@ def _describe(facts: Facts, node: NodeStatus) -> dict[str, str | None]:
     coming = _describe_new(facts, pool, machine.disk) if is_new and pool and machine else {}
     labels = {_LABELS + key: value for key, value in node["labels"].items()}
     hostname = facts.docker_hostnames.get(node["id"], node["hostname"])
-    return {**coming, **labels, "node.id": node["id"], "node.hostname": hostname, "node.role": node["role"]}
+    housed = _label_homes(list_housed(facts.control or NO_CONTROL, node["id"], node["labels"]))
+    return {**coming, **labels, **housed, "node.id": node["id"], "node.hostname": hostname, "node.role": node["role"]}
 
 
 def _describe_new(facts: Facts, pool: PoolOutline, disk: str) -> dict[str, str | None]:
@@ -181,7 +195,13 @@ def _describe_new(facts: Facts, pool: PoolOutline, disk: str) -> dict[str, str |
         LABEL_DISK: disk or (None if pool.has_data else ""),
     }
     role = "manager" if pool.name == MANAGERS else "worker"
-    return {**{_LABELS + key: value for key, value in labels.items()}, "node.id": "", "node.role": role}
+    housed = _label_homes(list_housed(facts.control or NO_CONTROL, "new", {LABEL_DISK: disk}))
+    return {**{_LABELS + key: value for key, value in labels.items()}, **housed, "node.id": "", "node.role": role}
+
+
+def _label_homes(volumes: Iterable[str]) -> dict[str, str]:
+    """A node has these labels only while it is up."""
+    return {_LABELS + LABEL_HOME + volume: "true" for volume in volumes}
 
 
 def _may_meet(rules: Sequence[str], values: Mapping[str, str | None]) -> bool:

@@ -190,7 +190,11 @@ def _cure_rollout(facts: Facts, service: ServiceSummary, rollout: Rollout) -> st
     if unplaced := service["unplaced"]:
         cause = placement.find_awaited(facts, name, unplaced)
         order = "if it waits for the room of the old task, set `order: stop-first` in its `update_config`; otherwise "
-        return cause.fix if cause else f"{order * rollout['starts_first']}{placement.CHANGE_SERVICE}"
+        return (
+            cause.fix
+            if cause
+            else f"{order * rollout['starts_first']}{placement.advise_room(facts, name, unplaced['constraints'])}"
+        )
     slow = "" if rollout["error"] else "; if it only needs longer, increase `timeouts.healthy`"
     return f"{find_cure(facts.outline, name, rollout['cause'])}{slow}; {list_tasks(facts, name)}"
 
@@ -212,5 +216,7 @@ def _judge_job(facts: Facts, service: ServiceSummary, job: Job) -> Problem | Non
         return None
     late = f"no task has started within {facts.timeouts().healthy:g} s"
     why = (job["error"] or late) if job["total"] else "no active node meets its constraints"
-    fix = placement.CHANGE_SERVICE if service["waiting"] or not job["total"] else repeat
+    fix = (
+        placement.advise_room(facts, name, service["constraints"]) if service["waiting"] or not job["total"] else repeat
+    )
     return Problem("job_failed", None, f"job {name} does not run: {why}", fix, final=True)

@@ -10,8 +10,12 @@ from bootstrap.agent.health.causes import find_cure, limit_passing, logs_command
 from bootstrap.agent.health.observed import SwarmView
 from bootstrap.agent.protocol.report import LateService
 
+from . import homes
+
 EXPECTS_TLS = "site_expects_tls"
-STUCK_CODES = frozenset({"stack_rolled_back", "stack_paused", "certificate_expired", EXPECTS_TLS})  # need a person
+STUCK_CODES = frozenset(
+    {"stack_rolled_back", "stack_paused", "certificate_expired", EXPECTS_TLS, homes.LOST}
+)  # need a person
 SERVICE_CODES = frozenset(
     {
         *STUCK_CODES,
@@ -81,7 +85,7 @@ def _explain_late(facts: Facts, service: LateService) -> Problem:
         if cause := placement.find_awaited(facts, name, unplaced):
             message = f"{message}: it waits for {cause.message}"
             return replace(cause, code="stack_starting", node=None, message=message, cause=cause.key)
-        fix = f"`{facts.command('status', '--services')}` shows what the nodes lack; {placement.CHANGE_SERVICE}"
+        fix = f"`{facts.command('status', '--services')}` shows what the nodes lack; {placement.advise_room(facts, name, unplaced['constraints'])}"
         passing = placement.room_coming(facts, name, unplaced)
         return Problem(
             "stack_starting" if passing.left > 0 else "stack_failing", None, f"{message}: {error}", fix, passing

@@ -14,6 +14,8 @@ from bootstrap.agent.protocol.outline import MANAGERS, Outline, PoolOutline, Rol
 from bootstrap.agent.protocol.report import NodeReport
 from bootstrap.agent.protocol.status import NodeStatus, PoolStatus, Quorum, Status, UnjoinedMachine
 
+from . import homes
+
 
 def describe_cluster(
     cluster: Outline,
@@ -43,6 +45,7 @@ def describe_cluster(
         "unjoined": [_unjoined(machine) for machine in late if not _is_for_reserve(machine, reserve)],
         "reserve": {pool: dict(counts) for pool, counts in reserve.items()},
         "disks": [],
+        "homes": [],
         "backups": [],
         "outdated": [],
         "tokens": _tokens(control, answered),
@@ -216,4 +219,5 @@ CHECKS: tuple[Callable[[Facts], Iterator[Problem]], ...] = (
     nodes.labels,
     swarm.spread,
     swarm.tokens,
+    homes.find_lost,
 )

@@ -69,7 +69,7 @@ def _stuck(facts: Facts, service: str, why: str) -> Iterator[Note]:
             "tasks_wait",
             None,
             f"tasks of service {service} wait: {why}",
-            placement.CHANGE_SERVICE,
+            placement.advise_room(facts, service, unplaced["constraints"]),
             passing,
             service_subject(service),
         )

@@ -8,6 +8,7 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader.workload import facts_of
 from bootstrap.agent.protocol.constraints import all_hold
+from bootstrap.agent.protocol.homes import PIN_SERVICES
 from bootstrap.agent.stacks.mounts import is_on_node
 from bootstrap.agent.stacks.runner import pin_to
 from bootstrap.agent.stacks.tasks import list_running
@@ -40,7 +41,7 @@ def place_job(
         is_unknown = (undeployed and len(users) == 1) or (is_migration and not holders)
         if is_unknown and len(possible) > 1 and not source.startswith("/"):
             what = f"it may run on {len(possible)} nodes, and no other service shows which of them has volume {source}"
-            fix = "pin the services that mount it to one node with `deploy.placement.constraints`"
+            fix = f"{PIN_SERVICES}; or name that node in `deploy.placement.constraints`"
             raise AgentError(what, where=f"service {service}", fix=fix, code="not_pinned")
     # A node that runs the service has its image, and the files that it mounts.
     usual = possible & _find_holders(engine, {service: own}, facts)

@@ -7,14 +7,16 @@ import json
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.homes import list_pinned
 from bootstrap.agent.protocol.jobs import JobRequest, Overrides
 from bootstrap.agent.protocol.names import LABEL_COMMAND, LABEL_COMMAND_STACK
 from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.stacks import leases, migrations, objects, record
+from bootstrap.agent.stacks.mounts import list_data
 from bootstrap.agent.stacks.rehearsal import Wanted, rehearse
 from bootstrap.agent.stacks.runner import create_job
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
-from bootstrap.agent.swarm.specs import Spec, Template, stack_of, template_of
+from bootstrap.agent.swarm.specs import Spec, Template, stack_of, template_of, with_pins, without_pins
 
 from .nodes import place_job
 
@@ -32,8 +34,9 @@ def start_job(context: Context, name: str, request: JobRequest) -> None:
     if service not in specs:
         fix = "`bootstrap status FILE --services` lists the services"
         raise AgentError("there is no such service", where=f"service {service}", fix=fix, code="no_service")
-    if is_stopped(deployed.get(service) or specs[service]):
-        what, fix = "a backup or a restore has stopped it", "run the same command again when that has ended"
+    specs = _pin_to_homes(context, specs, deployed)
+    if any(is_stopped(spec) and _is_related(spec, specs[service]) for spec in deployed.values()):
+        what, fix = "a backup, a move or a restore has stopped it", "run the same command again when that has ended"
         raise AgentError(what, where=f"service {service}", fix=fix, code="change_in_flight")
     templates = {key: template_of(spec) for key, spec in specs.items()}
     template = _describe_job(templates[service], request["overrides"])
@@ -48,6 +51,20 @@ def start_job(context: Context, name: str, request: JobRequest) -> None:
     else:
         leases.renew_lease(context, name, create=True)
     create_job(engine, name, labels, template, constraints, login=login)
+
+
+def _pin_to_homes(context: Context, specs: dict[str, Spec], deployed: dict[str, Spec]) -> dict[str, Spec]:
+    """The files of `run` can have another version of the inventory than the cluster."""
+    if not any(list_pinned(template_of(spec).constraints) for spec in (*specs.values(), *deployed.values())):
+        return specs
+    homes = context.store.read()[0]["homes"]
+    return {key: with_pins(without_pins(spec), homes) for key, spec in specs.items()}
+
+
+def _is_related(spec: Spec, other: Spec) -> bool:
+    """Whether these are the same service, or share a volume that has a home."""
+    pinned = set(list_pinned(template_of(spec).constraints))
+    return spec["Name"] == other["Name"] or not pinned.isdisjoint(list_data(template_of(other)))
 
 
 def _prepare(context: Context, request: JobRequest) -> dict[str, Wanted]:

@@ -6,12 +6,13 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import explain
 from bootstrap.agent.protocol.autoscale import MAX
+from bootstrap.agent.protocol.homes import list_pinned
 from bootstrap.agent.stacks import logins, moved, previous, writes
 from bootstrap.agent.stacks.moved import BACK, SCALED, Move, read_move, with_replicas
 from bootstrap.agent.stacks.record import read_change_time
 from bootstrap.agent.stacks.stopped import is_stopped, with_stop, without_stop
 from bootstrap.agent.swarm.services import Service, read_service, update_service
-from bootstrap.agent.swarm.specs import Spec, labels_of, replicas_of
+from bootstrap.agent.swarm.specs import Spec, labels_of, replicas_of, template_of, with_pins
 
 # Seconds to wait for an operator's next command, which would fail if it met our write. Docker's client watches a
 # rollback for five seconds, so it also shows the real one.
@@ -52,6 +53,7 @@ def _find_target(engine: Engine, service: Service, move: Move) -> Spec | None:
     if not (spec := previous.read(engine, moved.with_kept(service, move))):
         return None
     present = moved.as_deployed(service).spec
+    spec = with_pins(spec, list_pinned(template_of(present).constraints))  # it can be older than the homes
     if is_stopped(present):  # a backup is reading its data, and will start it
         return with_replicas(with_stop(spec), 0)
     if move.kind == BACK:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
+from bootstrap.agent.data_guard import list_kept_machines
 from bootstrap.agent.errors import AgentError, explain, log
 from bootstrap.agent.metadata import GONE, Machine
 from bootstrap.agent.protocol.control import Control, ScalingDecision
@@ -172,6 +173,8 @@ class Scaling:
         machine = self._unjoined.find_failed(pool.name, limits["boot"], view.machines)
         if machine is None or limits["min"] == limits["max"] or not self._may_remove(view):
             return False
+        if list_kept_machines(view.control, [machine.instance]):
+            return False
         why = f"{machine.hostname} runs, but has not joined the swarm"
         if pool.size <= limits["min"]:
             return self._grow(pool, pool.size + 1, why, view.own_id)
@@ -187,7 +190,12 @@ class Scaling:
         time = self._context.clock.now()
         # Machines that do not work do not count towards the minimum.
         most = {pool.name: pool.size - pool.late - max(limits[pool.name]["min"], pool.load) for pool in pools}
-        able = [key for key, spare in view.candidates.items() if most[spare.machine.pool] > 0]
+        kept = list_kept_machines(view.control, view.machines)
+        able = [
+            key
+            for key, (_, machine) in view.candidates.items()
+            if most[machine.pool] > 0 and machine.instance not in kept
+        ]
         spare = capacity.find_spare(state, able, self._spare)
         self.removable = set(spare)
         self._spare = {key: self._spare.get(key, time) for key in spare}

@@ -27,7 +27,7 @@ from bootstrap.agent.swarm.lease import LeaseBreaker
 from bootstrap.agent.swarm.nodes import Machines, Node, identify, named_instances
 from bootstrap.agent.swarm.watch import Watch
 
-from . import duties, moves, removal
+from . import duties, homes, moves, removal
 from .changes import NODE, SERVICE, Changes
 from .departures import ROUND_TIMEOUT, Departures, time_to_drain
 from .duties import LabelChange
@@ -51,8 +51,8 @@ class Upkeep:
     """The duties of one manager.
 
     If the control object has `reconcile: false`, the leader pauses them: it publishes no tokens, labels no new nodes,
-    and promotes, removes, rotates and spreads nothing. Managers still report their health, and moves of tasks that have
-    begun are completed.
+    and promotes, removes, rotates and spreads nothing. Managers still report their health, moves of tasks that have
+    begun are completed, and services stay at the homes of their volumes.
     """
 
     def __init__(self, context: Context, attempts: Attempts) -> None:
@@ -113,6 +113,8 @@ class Upkeep:
         if not (own and own.leader):
             return self._watch.history.pause
         self._attempts.run(partial(self._advance_moves, all_nodes))
+        is_due = self._context.clock.now() >= self._due
+        self._attempts.run(partial(homes.maintain, self._context, control, all_nodes, is_due=is_due))
         self._as_leader(control, all_nodes, own_id, period)
         if control["reconcile"]:
             self._awaited, self._follows_tasks = (NODE, SERVICE), _scales(control)  # a rollback may need the leader

@@ -71,6 +71,7 @@ class Interruption(TypedDict):
     """The effect of one Absence."""
 
     services: dict[str, str]  # those that are interrupted, each with the reason
+    with_data: list[str]  # all services that write to a volume or a folder
     tasks: int  # how many run on its nodes
 
 

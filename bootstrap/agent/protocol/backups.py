@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, TypedDict
 if TYPE_CHECKING:
     from typing import NotRequired
 
+    from .control import Home
+
 VOLUME, DUMP = "volume", "dump"  # what a snapshot contains
 FULL, APPEND, READ = "full", "append", "read"  # what a cluster may do with its repository
 # The states of snapshots. A small one is empty, or much smaller than the last good one. A suspect one was made after an
@@ -14,6 +16,7 @@ FULL, APPEND, READ = "full", "append", "read"  # what a cluster may do with its 
 GOOD, SMALL, SUSPECT, SAVED, INCOMPLETE = "good", "small", "suspect", "saved", "incomplete"
 DOUBTFUL = (SMALL, SUSPECT)  # a person must decide whether they are good
 BACKUP, RESTORE, TEST, FORGET, CHECK = "backup", "restore", "test", "forget", "check"  # the kinds of runs
+MOVE = "move"  # the run that copies the volumes of a service to another node
 # The codes of trials that the database refuses, or that the node cannot hold.
 NOT_LOADED, NO_ROOM = "not_loaded", "no_room"
 KEEP_ANONYMOUS = (
@@ -99,13 +102,22 @@ class Users(TypedDict):
     ports: list[int]  # of the database, which are published
 
 
+class Relocation(TypedDict):
+    """New homes on one node."""
+
+    node: str  # its ID
+    homes: dict[str, Home]  # by volume
+    former: dict[str, str]  # by volume: the `id` of its present home
+
+
 class Request(TypedDict, total=False):
-    """A backup, a trial or a restore that the leader is asked for."""
+    """A backup, a trial, a restore or a move that the leader is asked for."""
 
     kind: str
     name: str
     accept: bool  # a backup counts as good, however small it is
     snapshot: str  # the ID of the one to load
+    source: str  # the name under which that snapshot was made
     size: int  # of that snapshot
     made: float  # its time
     at: str  # the `--at` by which it was chosen
@@ -114,6 +126,7 @@ class Request(TypedDict, total=False):
     test: bool  # make a trial before the restore
     keep_going: bool  # load the rest of a dump after an error
     delete_anonymous: bool  # stop services although that deletes their anonymous volumes
+    relocation: Relocation  # of a move, and of a restore whose home is lost
 
 
 class Result(TypedDict):
@@ -219,6 +232,7 @@ class BackupsReport(TypedDict):
     items: dict[str, ItemReport]
     upkeep: dict[str, Attempts]  # of FORGET and CHECK
     running: str | None  # the name of the item, or the kind of upkeep
+    moving: dict[str, str]  # by the service of an unfinished move: the ID of its run
     restoration: Restoration | None
     unreported: Restoration | None  # it has succeeded after its command was interrupted
     at: str | None  # the `--at` of an unfinished `up --restore`

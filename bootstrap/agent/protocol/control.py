@@ -47,6 +47,7 @@ class Control(TypedDict):
     updated_at: str  # each writer: the time of its change
 
     # What the inventory sets
+    inventory_version: int  # CLI: the highest `version` that was applied; a lower one is refused
     managers_target: int  # CLI: the number of seats, with one more during `surge`
     pools: dict[str, PoolSettings]  # CLI: by name, including that of the managers
     timers: dict[str, int]  # CLI: see DEFAULT_TIMERS
@@ -91,6 +92,7 @@ class Control(TypedDict):
     stuck: dict[str, str]  # leader: by service, why no pool can run its tasks
     disks: dict[str, DiskEntry]  # CLI, leader: the data disks, by name
     unattached: dict[str, str]  # leader: by instance, the code with which the cloud refuses to attach its disk
+    homes: dict[str, Home]  # CLI, leader: by volume, the only place in which its services may run
 
 
 class Holder(TypedDict):
@@ -169,6 +171,19 @@ class DiskEntry(TypedDict, total=False):
     source: str  # the snapshot from which it was created, or empty
     blank: bool  # it may be formatted; the leader clears this before its node gets tasks
     creating: int  # the generation that `up` is creating
+
+
+class Home(TypedDict):
+    """The data disk or the machine that has a volume."""
+
+    name: str  # of the disk, or the machine's hostname
+    id: str  # the provider's ID of the disk, or the machine's instance
+    is_disk: bool
+    # Of a machine: the node as which it is known to have the volume. An instance can return with an empty disk, but a node
+    # cannot. Empty if a recovery could not confirm this home.
+    node: str
+    services: dict[str, str]  # those that mount the volume, each with its stack
+    retired: dict[str, str]  # the names of the former homes that may still have a copy, by their `id`
 
 
 class HostRecord(TypedDict, total=False):
@@ -277,6 +292,8 @@ _STORED_IF_SET: dict[str, Any] = {
     **{key: [] for key in ("started", "adopted")},
     "ended": False,
     "limits_logs": False,
+    "inventory_version": 1,
+    "homes": {},
 }
 _DEFAULTS = {**_ALWAYS_STORED, **_STORED_IF_SET}
 
@@ -298,6 +315,11 @@ def stored_form(control: Control) -> dict[str, Any]:
 def exists(control: Control) -> bool:
     """Whether a store has this object."""
     return control["phase"] != ABSENT
+
+
+def is_strict(inventory_version: int) -> bool:
+    """Whether this version protects data, and refuses what version 1 only warns about. All new refusals ask this."""
+    return inventory_version >= 2
 
 
 def last_backup_time(control: Control) -> str | None:

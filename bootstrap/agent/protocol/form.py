@@ -10,6 +10,7 @@ import contextlib
 import re
 from typing import Any, NamedTuple, cast
 
+from .homes import Copy
 from .machine import DataDiskState, LogsState, MachineReport, Usage
 from .text import printable
 
@@ -57,6 +58,7 @@ FORM = {
     "pulls": _Each(str),
     "volumes": _Each(bool),
     "volumes_created": _Each(_Each(int)),
+    "volumes_kept": _Each(int),
     "loops": [{"name": str, "state": str, "seconds": int, "error": str}],
 }
 _DEFAULTS: dict[str, Any] = {
@@ -67,6 +69,7 @@ _DEFAULTS: dict[str, Any] = {
     "loops": [],
     "volumes": {},
     "volumes_created": {},
+    "volumes_kept": {},
 }
 
 
@@ -102,6 +105,12 @@ def check_data_disk(value: Any) -> DataDiskState:
     disk = _check(value, FORM["data_disk"]) or {}
     is_possible = 0 <= disk.get("free", 0) <= disk.get("total", 0)
     return cast("DataDiskState", {key: disk[key] for key in disk if is_possible or key not in ("free", "total")})
+
+
+def check_copies(value: Any) -> dict[str, Copy]:
+    return dict(
+        _check(value, {"volumes": _Each({"kind": str, "state": str, "created": int, "is_held": bool})})["volumes"]
+    )
 
 
 def check_logs(value: Any) -> LogsState:

@@ -151,6 +151,7 @@ class MachineReport(MachineState):
     # By service that runs here and by its named volume: when that was created, by this node's clock, in seconds since 1970.
     # It is 0 if the files can be older than the volume, as on a file server.
     volumes_created: dict[str, dict[str, int]]
+    volumes_kept: dict[str, int]  # the same times for all volumes that it had when it joined, or when its agent started
 
 
 class Containers(TypedDict):

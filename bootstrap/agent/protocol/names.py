@@ -9,6 +9,7 @@ LABEL_POOL = "bootstrap.pool"
 LABEL_ZONE = "bootstrap.zone"
 LABEL_INSTANCE = "bootstrap.instance"
 LABEL_DISK = "bootstrap.disk"
+LABEL_HOME = "bootstrap.home."  # the name of a volume follows: see homes.py
 LABEL_POOL_KEYS = "bootstrap.pool-labels"  # the labels that came from the pool, to remove them if the pool drops them
 LABEL_HOLD = "bootstrap.hold"  # the leader keeps the availability, since an operator or an upgrade has set it
 LABEL_AGENT = "bootstrap.agent"  # the versions of its agent, the present one first

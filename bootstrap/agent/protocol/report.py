@@ -267,7 +267,7 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
         **defaults,
         **swarm,
         "nodes": nodes,
-        "backups": swarm.get("backups") and {"aborted": [], **swarm["backups"]},
+        "backups": swarm.get("backups") and {"aborted": [], "moving": {}, **swarm["backups"]},
         "stacks": stacks,
         "machines": machines,
     }

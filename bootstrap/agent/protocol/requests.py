@@ -62,6 +62,8 @@ class Deployment(TypedDict):
     replicas: NotRequired[dict[str, dict[str, Any]]]
     scalable: NotRequired[list[str]]  # the texts of the files with these variables
     built: NotRequired[dict[str, str]]  # see StackReport
+    written: NotRequired[dict[str, list[str]]]  # by service: the volumes and folders that it can change
+    former: NotRequired[Mapping[str, list[str]]]  # by volume or folder: the services of any stack that lose it
     floating: NotRequired[list[str]]  # for a preview without a deployment: the services whose tags are looked up
     resolve: NotRequired[str]  # the value of `--resolve-image`
     detach: NotRequired[bool]  # do not wait for the new tasks, because the caller follows them
@@ -122,12 +124,14 @@ class Recover(Unlock, total=False):
     gone: Collection[str]  # the node IDs of the fenced managers
     epoch: int  # this and the next: see Recovered
     removed: list[str]
+    volumes: Mapping[str, Mapping[str, str]] | None  # on ssh: the state of each, by instance and name
 
 
 class Restore(Unlock):
     """A backup from which to create the swarm."""
 
     backup: str  # its content in base64
+    volumes: NotRequired[Mapping[str, Mapping[str, str]] | None]  # see Recover
 
 
 class ServiceName(TypedDict):

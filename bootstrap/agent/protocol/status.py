@@ -78,6 +78,16 @@ class UnjoinedMachine(TypedDict):
     machine: str
 
 
+class HomeStatus(TypedDict):
+    """A volume with its home."""
+
+    volume: str
+    node: str | None  # a hostname; None while no node has it
+    disk: str | None
+    services: list[str]
+    retired: list[str]  # the machines and disks that were its home before
+
+
 class Status(TypedDict):
     """The whole document."""
 
@@ -96,6 +106,7 @@ class Status(TypedDict):
     unjoined: list[UnjoinedMachine]
     reserve: dict[str, dict[str, int]]  # by pool: how many machines are wanted and ready
     disks: list[dict[str, Any]]  # see core/health/disks.py
+    homes: list[HomeStatus]
     backups: list[dict[str, Any]]  # of data: see core/health/backups.py
     outdated: list[dict[str, str]]  # name and why
     tokens: dict[str, Any]  # rotated_at and published_is_live

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 if TYPE_CHECKING:  # each command on a node imports this file, and most need few of these
-    from . import answers, backups, jobs, requests
+    from . import answers, backups, homes, jobs, requests
     from .alerts import AlertSettings, Delivery
     from .answers import Done
     from .control import LastBackup
@@ -124,10 +124,12 @@ SPREAD: Verb[requests.Spread, dict[str, list[answers.SpreadService]]] = Verb("sp
     "spread the tasks of services over the nodes; JSON on stdin", "commands.moves:spread", STDIN, _TIMEOUT)  # services
 
 # What runs in the swarm, and its data
-VOLUMES: Verb[None, dict[str, dict[str, dict[str, list[str]]]]] = Verb("volumes",
-    "print the services that have data on nodes",
-    "commands.handlers:find_volumes",
-    ("nodes", {"nargs": "+", "metavar": "NODE_ID"}))  # volumes: by node ID and service
+MOUNTED: Verb[None, homes.Mounted] = Verb("mounted", "print the services that have data, and the nodes of their tasks",
+    "stacks.volumes:describe_mounted")
+LIST_COPIES: Verb[None, dict[str, dict[str, homes.Copy]]] = Verb("list-copies", "print the named volumes of this node",
+    "reports.copies:list_copies")  # volumes: by name
+APPLY_HOMES: Verb[None, Done] = Verb("apply-homes", "label the homes of volumes, and pin their services",
+    "leader.homes:apply_homes")
 # volumes: the keys that differ, by name
 COMPARE_VOLUMES: Verb[dict[str, requests.Volume], dict[str, dict[str, list[str]]]] = Verb("compare-volumes",
     "print the volumes of this node that have other settings; JSON on stdin",

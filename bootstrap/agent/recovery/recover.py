@@ -46,6 +46,8 @@ from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.services import list_services
 from bootstrap.agent.this_node import Local, observe
 
+from .homes import correct_homes
+
 _INIT_TIMEOUT = 120.0  # seconds for `swarm init`, which first stops the containers of this node's tasks
 _START_TIMEOUT = 60.0  # seconds in which a restarted engine answers
 _STATE = "docker-state.json"  # in the swarm directory: how the engine starts its swarm node
@@ -145,6 +147,7 @@ def force(context: Context, request: Recover) -> Recovered:
         if not alone:
             begin(context, {})
             create_cluster(context, me, request.get("key") or "")
+        correct_homes(context, request.get("volumes"))
         reach("recover.forced")
         control = rules.read_existing(context.store)
         if control["phase"] != FORMED or isinstance(context.store, SwarmStore):

@@ -40,11 +40,12 @@ from bootstrap.agent.this_node import observe
 
 from . import recover
 from .backup import unpack
+from .homes import States, correct_homes
 
 _JOIN_TIMEOUT = 240.0  # seconds to join, and to take over the lead
 
 
-def restore(context: Context, content: bytes, key: str = "") -> Restored:
+def restore(context: Context, content: bytes, key: str = "", volumes: States | None = None) -> Restored:
     """Create the swarm of a backup on this machine, which must be in no swarm. `key`: see `recover.decrypt_node_key`."""
     described, archive = unpack(content)
     if isinstance(context.store, SwarmStore):
@@ -62,6 +63,7 @@ def restore(context: Context, content: bytes, key: str = "") -> Restored:
         recover.note_down(context, restoring=True)
         place(context.swarm_dir, archive)
         recover.create_cluster(context, me, key)
+        correct_homes(context, volumes)
         if isinstance(context.store, SwarmStore):
             _renew_control(context, control, me, described["node_id"])
         recover.note_down(context, restoring=False)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 import os
-import re
 from itertools import islice
 from typing import Any
 
@@ -19,6 +18,7 @@ from bootstrap.agent.protocol.machine import Ending, TaskUsage
 from bootstrap.agent.protocol.names import JOB_PREFIXES, SERVICE_LABEL, TASK_LABEL
 from bootstrap.agent.this_node import read_task_stamp
 
+from .copies import ANONYMOUS
 from .usage import GROUPS, read_group_bytes, read_group_seconds, read_numbers
 from .volumes import is_temporary
 
@@ -31,7 +31,6 @@ _SAMPLES_PER_SECOND = 2  # tasks, which limits the cost if there are many
 _MIN_SAMPLE_INTERVAL = 4.0  # seconds
 _KILL_TTL = 3600.0  # seconds
 _DEFAULT_RETRIES = 3  # of a health check
-_ANONYMOUS = re.compile("[0-9a-f]{64}")  # the name that the engine gives to such a volume
 _MAX_FOLDERS = 50  # a volume with more folders counts as one with files
 _MAX_PATH = 80  # characters
 _MAX_DATED = 100  # services with named volumes
@@ -49,7 +48,7 @@ class _Container:
         self._last, self._kills = (read_group_seconds(context, self._cpu), context.clock.now()), 0
         self.usage: TaskUsage | None = None
         self.killed_at = -math.inf
-        volumes = (mount for mount in raw.get("Mounts") or () if _ANONYMOUS.fullmatch(mount.get("Name") or ""))
+        volumes = (mount for mount in raw.get("Mounts") or () if ANONYMOUS.fullmatch(mount.get("Name") or ""))
         self.anonymous = {mount["Destination"]: mount["Source"] for mount in volumes}
         self._filled: set[str] = set()
         self.created = _date_volumes(context, raw.get("Mounts") or [])
@@ -76,7 +75,7 @@ class _Container:
 
 def _date_volumes(context: Context, mounts: list[dict[str, Any]]) -> dict[str, int]:
     """The times of the named volumes. A read-only one without a time has no data of this container, and is left out."""
-    named = (mount for mount in mounts if mount.get("Name") and not _ANONYMOUS.fullmatch(mount["Name"]))
+    named = (mount for mount in mounts if mount.get("Name") and not ANONYMOUS.fullmatch(mount["Name"]))
     dated = ((mount, _read_creation(context, mount)) for mount in named)
     return {mount["Name"]: created for mount, created in dated if created or mount.get("RW")}
 

@@ -16,7 +16,7 @@ from bootstrap.agent.protocol.requests import Deployment
 from bootstrap.agent.swarm.services import Service, list_labelled
 from bootstrap.agent.swarm.specs import NAMESPACE
 
-from . import client, conflicts, objects, record, registries, runner
+from . import client, conflicts, handover, objects, record, registries, runner
 from .record import Record
 from .report import find_rollbacks
 
@@ -30,6 +30,7 @@ def deploy(context: Context, name: str, wanted: Deployment) -> Deployed:
     engine = context.engine
     before = claim(engine, name)
     _await_moves(context, name)
+    handover.free_volumes(context, wanted)
     conflicts.free_ports(context, wanted.get("ports") or {})
     with record.locked(context, name):
         services = record.read_services(engine, name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from bootstrap.agent.protocol.homes import classify_folder, classify_volume
 from bootstrap.agent.protocol.names import SHARED_VOLUMES, TEMPORARY_FOLDERS
 from bootstrap.agent.swarm.specs import Template
 
@@ -38,3 +39,22 @@ def is_on_node(mount: Mapping[str, Any]) -> bool:
         kind = (driver.get("Options") or {}).get("type")
         return bool(source) and driver.get("Name") in (None, "", "local") and kind not in SHARED_VOLUMES
     return mount.get("Type") == "bind" and not mount.get("ReadOnly") and not f"{source}/".startswith(TEMPORARY_FOLDERS)
+
+
+def list_data(template: Template) -> dict[str, str]:
+    """The volumes and folders that outlive a task, each with its kind: see protocol/homes.py."""
+    return {mount["Source"]: kind for mount in template.mounts if mount.get("Source") and (kind := _classify(mount))}
+
+
+def list_written(template: Template) -> set[str]:
+    """Those of them that it can change."""
+    return list_data(template).keys() & {mount.get("Source") for mount in template.mounts if not mount.get("ReadOnly")}
+
+
+def _classify(mount: Mapping[str, Any]) -> str:
+    if mount.get("Type") == "bind":
+        return classify_folder(mount["Source"], read_only=bool(mount.get("ReadOnly")))
+    driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
+    return (
+        classify_volume(driver.get("Name") or "", driver.get("Options") or {}) if mount.get("Type") == "volume" else ""
+    )

@@ -9,7 +9,8 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.answers import MissingImage, Preview, ServiceDifference
 from bootstrap.agent.protocol.requests import Deployment
-from bootstrap.agent.swarm.specs import Spec, template_of
+from bootstrap.agent.swarm.nodes import list_homed
+from bootstrap.agent.swarm.specs import Spec, template_of, with_pins, without_pins
 
 from . import deploy, migrations, objects, record
 from .differences import compare, describe_new, split_image
@@ -35,9 +36,9 @@ def preview(context: Context, name: str, wanted: Deployment, list_suited: Callab
     # The client would wait for a login of this machine that the same plan may still have to allow.
     logins = {key: login for key, login in (wanted.get("logins") or {}).items() if "password" in login}
     new = rehearse(context, name, {**scaled, "env": {**scaled["env"], **placed}, "logins": logins})
-    old = _with_network_names(engine, {service.name: service.spec for service in services})
+    old = _with_network_names(engine, {service.name: without_pins(service.spec) for service in services})
     resolves = "floating" not in wanted and deploy.choose_resolution(before, services, wanted) == "always"
-    specs = {key: service.spec for key, service in new.items()}
+    specs = {key: without_pins(service.spec) for key, service in new.items()}
     changes = _compare_services(old, specs, {}, resolves=resolves) if "floating" not in wanted else ()
     restores = before.get(record.HASH) == wanted["hash"]
     needing = [change["name"] for change in changes if _needs_image(change, restores=restores)]
@@ -48,7 +49,7 @@ def preview(context: Context, name: str, wanted: Deployment, list_suited: Callab
         "moved": {} if resolves else images.moved,
         "kept": images.kept,
         "missing": {
-            key: MissingImage(image=image, nodes=list_suited(template_of(specs[key]).constraints))
+            key: MissingImage(image=image, nodes=list_suited(_list_constraints(engine, specs[key])))
             for key, image in images.missing.items()
         },
         "fixed": fixed,
@@ -58,6 +59,11 @@ def preview(context: Context, name: str, wanted: Deployment, list_suited: Callab
     if "release" in wanted:
         result["migrations"] = migrations.list_pending(before, wanted["release"], wanted["migrations"])
     return result
+
+
+def _list_constraints(engine: Engine, spec: Spec) -> list[str]:
+    """With the pins for the homes that exist already."""
+    return template_of(with_pins(spec, list_homed(engine))).constraints
 
 
 def _with_network_names(engine: Engine, specs: dict[str, Any]) -> dict[str, Any]:

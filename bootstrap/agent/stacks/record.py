@@ -12,7 +12,7 @@ from bootstrap.agent.engine.api import Engine, encode
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health import parse_time
 from bootstrap.agent.swarm.services import Service, list_labelled, list_services
-from bootstrap.agent.swarm.specs import NAMESPACE, find_replicas, mode_of, template_of
+from bootstrap.agent.swarm.specs import NAMESPACE, find_replicas, mode_of, template_of, without_pins
 from bootstrap.agent.this_node import digest
 
 from .moved import as_deployed
@@ -124,9 +124,11 @@ def deployed_replicas(record: Record) -> dict[str, int]:
 
 
 def fingerprint(services: list[Service], replicas: Mapping[str, int]) -> str:
-    """A hash of the services as if they had these `replicas`. It ignores `service update --force` and backups too."""
+    """A hash of the services as if they had these `replicas`. It ignores `service update --force`, backups and pins too."""
     specs = json.loads(
-        json.dumps(sorted((without_stop(service.spec) for service in services), key=lambda spec: spec["Name"]))
+        json.dumps(
+            sorted((without_pins(without_stop(service.spec)) for service in services), key=lambda spec: spec["Name"])
+        )
     )
     for spec in specs:
         template = template_of(spec)

@@ -8,7 +8,7 @@ from typing import Any
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.services import Service
-from bootstrap.agent.swarm.specs import Spec, labels_of, mode_of, template_of
+from bootstrap.agent.swarm.specs import Spec, labels_of, mode_of, template_of, with_constraints
 from bootstrap.agent.swarm.tasks import list_tasks
 
 STOPPED = "bootstrap.stopped"  # a label
@@ -34,7 +34,7 @@ def with_stop(spec: Spec) -> Spec:
     plain = without_stop(spec)
     marked = {**plain, "Labels": {**labels_of(plain), STOPPED: "true"}}
     rules = [*template_of(plain).constraints, _NOWHERE]
-    return _with_constraints(marked, rules) if mode_of(spec) == "Global" else marked
+    return with_constraints(marked, rules) if mode_of(spec) == "Global" else marked
 
 
 def without_stop(spec: Spec) -> Spec:
@@ -42,11 +42,4 @@ def without_stop(spec: Spec) -> Spec:
         return spec
     plain = {**spec, "Labels": {key: value for key, value in spec["Labels"].items() if key != STOPPED}}
     rules = template_of(spec).constraints
-    return _with_constraints(plain, [rule for rule in rules if rule != _NOWHERE]) if _NOWHERE in rules else plain
-
-
-def _with_constraints(spec: Spec, rules: list[str]) -> Spec:
-    """The engine leaves out an empty list."""
-    others = {key: value for key, value in (template_of(spec).placement or {}).items() if key != "Constraints"}
-    placement = {**others, "Constraints": rules} if rules else others
-    return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "Placement": placement}}
+    return with_constraints(plain, [rule for rule in rules if rule != _NOWHERE]) if _NOWHERE in rules else plain

@@ -2,47 +2,60 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any
 
+from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.swarm.services import list_services
-from bootstrap.agent.swarm.tasks import Task, read_node_tasks
+from bootstrap.agent.protocol.constraints import all_hold, read_facts
+from bootstrap.agent.protocol.homes import Mounted, Use, User, drop_pins, list_pinned
+from bootstrap.agent.swarm.services import Service
+from bootstrap.agent.swarm.specs import template_of
+from bootstrap.agent.swarm.tasks import Task, list_tasks
 
-from .stopped import is_stopped
-
-_ON_A_DISK = ("", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs")  # `type` of a local volume
-_OF_THE_SYSTEM = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/lib/docker/", "/var/log/", "/var/run/")  # noqa: S108
-
-
-def find_volumes(engine: Engine, node_ids: Sequence[str]) -> dict[str, dict[str, list[str]]]:
-    """{node ID: {service: names of volumes and paths of writable bind mounts}}.
-
-    Tasks that have ended count too, as long as swarm remembers them: a drained node still has their volumes. A service
-    that a backup or a restore has stopped has none, so it counts for every node.
-    """
-    services = list_services(engine)
-    names = {service.id: service.name for service in services}
-    stopped = [Task(service_id=own.id, template=own.template) for own in services if is_stopped(own.spec)]
-    volumes: dict[str, dict[str, set[str]]] = {}
-    for node_id in node_ids:
-        for task in (*read_node_tasks(engine, node_id), *stopped):
-            for volume in _stored(task) if task.service_id in names else ():
-                volumes.setdefault(node_id, {}).setdefault(names[task.service_id], set()).add(volume)
-    return {key: {name: sorted(mounts[name]) for name in sorted(mounts)} for key, mounts in volumes.items()}
+from .mounts import list_data, list_written
+from .record import read_deployed
+from .stopped import is_stopped, without_stop
 
 
-def _stored(task: Task) -> Iterator[str]:
-    """The mounts of a task whose data is on its node and outlives it."""
-    for mount in task.template.mounts:
-        source, driver = mount.get("Source") or "", (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
-        if mount.get("Type") == "bind":
-            is_data = not mount.get("ReadOnly") and source != "/" and not f"{source}/".startswith(_OF_THE_SYSTEM)
-        else:
-            local = (driver.get("Name") or "local") == "local" and mount.get("Type") == "volume"
-            is_data = local and (driver.get("Options") or {}).get("type", "") in _ON_A_DISK
-        if source and is_data:
-            yield source
+def describe_mounted(context: Context) -> Mounted:
+    """The services with data, and where their tasks are or were: a drained node still has their volumes."""
+    engine = context.engine
+    services = [service for service in read_deployed(engine) if list_data(service.template)]
+    facts = {raw["ID"]: read_facts(raw) for raw in engine.nodes()}
+    uses = [use for service in services for use in _list_uses(engine, service, facts)]
+    return {"users": list(map(_describe_user, services)), "uses": uses, "facts": facts}
+
+
+def _describe_user(service: Service) -> User:
+    rules = template_of(without_stop(service.spec)).constraints
+    return {
+        "name": service.name,
+        "stack": service.stack,
+        "mounts": list_data(service.template),
+        "written": sorted(list_written(service.template)),
+        "pinned": list_pinned(rules),
+        "constraints": drop_pins(rules),
+        "is_global": service.mode.startswith("Global"),
+        "is_stopped": is_stopped(service.spec),
+    }
+
+
+def _list_uses(engine: Engine, service: Service, facts: Mapping[str, Mapping[str, str]]) -> Iterator[Use]:
+    """A service that a backup has stopped has no tasks, so it counts for every node that it can use."""
+    tasks = [task for task in list_tasks(engine, service.id) if task.node_id]
+    if is_stopped(service.spec):
+        template = template_of(without_stop(service.spec))
+        suited = (node for node in facts if all_hold(template.constraints, facts[node]))
+        tasks += (Task(node_id=node, state="shutdown", template=template) for node in suited)
+    grouped: dict[tuple[str, str], list[Task]] = {}
+    for task in tasks:
+        for source in list_data(task.template):
+            grouped.setdefault((source, task.node_id), []).append(task)
+    for (source, node), own in sorted(grouped.items()):
+        started = max((task.created for task in own if task.container_id), default="")
+        is_live = any(task.state in ("starting", "running") for task in own)
+        yield {"service": service.name, "source": source, "node": node, "is_live": is_live, "started": started}
 
 
 def compare_volume(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:

@@ -21,6 +21,7 @@ from bootstrap.agent.engine import dockerd
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.homes import list_labelled
 from bootstrap.agent.protocol.names import LABEL_AGENT, LABEL_HOLD, LABEL_INSTANCE, recorded_versions
 
 if TYPE_CHECKING:
@@ -307,3 +308,8 @@ def _identify_by_labels(node: Node, machines: Mapping[str, Machine]) -> tuple[st
         return None, False
     taken = any(machine.has(node.address) for machine in machines.values())
     return named.pop(), label == node.claim or not taken
+
+
+def list_homed(engine: Engine) -> set[str]:
+    """The volumes whose home accepts their services now."""
+    return {volume for node in read(engine) for volume in list_labelled(node.labels)}

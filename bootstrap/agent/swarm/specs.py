@@ -6,8 +6,10 @@ removed from the service. The engine leaves out most fields that are empty or 0,
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import Any, NamedTuple
+
+from bootstrap.agent.protocol.homes import drop_pins, format_pin, list_pinned
 
 Spec = dict[str, Any]
 NAMESPACE = "com.docker.stack.namespace"  # Docker's label with the name of an object's stack
@@ -151,3 +153,25 @@ def list_host_ports(spec: Mapping[str, Any]) -> tuple[str, ...]:
     """The ports that each task takes on its node, such as `443/tcp`."""
     fixed = (port for port in ports_of(spec) if port.get("PublishMode") == "host" and port.get("PublishedPort"))
     return tuple(f"{port['PublishedPort']}/{port.get('Protocol', 'tcp')}" for port in fixed)
+
+
+def with_constraints(spec: Spec, rules: list[str]) -> Spec:
+    """The engine leaves out an empty list."""
+    others = {key: value for key, value in (template_of(spec).placement or {}).items() if key != "Constraints"}
+    placement = {**others, "Constraints": rules} if rules else others
+    return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "Placement": placement}}
+
+
+def with_pins(spec: Spec, homed: Container[str]) -> Spec:
+    """The spec with a pin for each of these volumes that it mounts. A global service stays free."""
+    template = template_of(spec)
+    mounted = {mount.get("Source") or "" for mount in template.mounts if mount.get("Type") == "volume"}
+    missing = sorted(volume for volume in mounted - set(list_pinned(template.constraints)) if volume in homed)
+    if not missing or mode_of(spec).startswith("Global"):
+        return spec
+    return with_constraints(spec, [*template.constraints, *map(format_pin, missing)])
+
+
+def without_pins(spec: Spec) -> Spec:
+    rules = template_of(spec).constraints
+    return with_constraints(spec, drop_pins(rules)) if list_pinned(rules) else spec

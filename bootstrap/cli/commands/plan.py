@@ -7,7 +7,15 @@ from pathlib import Path
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.options import choose_disks, disk_options, file_argument, foreign_options, option, verb
+from bootstrap.cli.options import (
+    choose_disks,
+    disk_options,
+    file_argument,
+    foreign_options,
+    give_up_option,
+    option,
+    verb,
+)
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.core.phases.plan import preview_up
@@ -19,9 +27,17 @@ from bootstrap.errors import EXIT_DIFFERENT
 @foreign_options
 @disk_options
 @option("--detailed-exitcode", is_flag=True, help="Exit 3 if there are changes or outdated machines.")
+@give_up_option
 @click.pass_obj
 def command(
-    run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, detailed_exitcode: bool
+    run: Run,
+    file: Path,
+    foreign: str | None,
+    *,
+    use_disks: bool,
+    new_disks: bool,
+    detailed_exitcode: bool,
+    give_up: tuple[str, ...],
 ) -> int:
     """Show what `up` would change.
 
@@ -31,7 +47,7 @@ def command(
     A plan asks the registry about the images of changed stacks, and about each tag without a digit, such as `latest`.
     Docker Hub counts these requests as pulls.
     """
-    session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks))
+    session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks), given_up=give_up)
     run.warn(file)
     plan = preview_up(session, RunConsole(run))
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))

@@ -5,15 +5,16 @@ from __future__ import annotations
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.options import file_and, verb, words_argument
+from bootstrap.cli.options import file_and, give_up_option, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.core.phases.replace import replace_node
 
 
 @verb(examples=["bootstrap replace prod.yml prod-web-1"])
 @words_argument("NODE")
+@give_up_option
 @click.pass_obj
-def command(run: Run, words: tuple[str, ...]) -> None:
+def command(run: Run, words: tuple[str, ...], give_up: tuple[str, ...]) -> None:
     """Replace a node with a new machine.
 
     Its tasks are moved, it leaves the swarm, and its machine is deleted. Before a working manager or a worker with tasks
@@ -22,7 +23,7 @@ def command(run: Run, words: tuple[str, ...]) -> None:
     A host that the inventory lists (provider ssh) leaves the swarm and joins again.
     """
     file, word = file_and(words, "NODE")
-    session = run.open(file)  # reads and checks the inventory
+    session = run.open(file, given_up=give_up)  # reads and checks the inventory
     run.need_consent()
     run.resume_with("replace", file, word)
     result = replace_node(session, RunConsole(run), word, file=file)

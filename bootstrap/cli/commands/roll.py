@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.options import file_argument, option, verb
+from bootstrap.cli.options import file_argument, give_up_option, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.core.lookup import find_pool
 from bootstrap.core.operations.in_place import InPlace
@@ -18,14 +18,14 @@ from bootstrap.core.phases.renewing import choose_renewer, describe_steps
 from bootstrap.core.phases.roll import preview_roll, roll_cluster
 from bootstrap.core.session import Session
 
+EXAMPLES = [
+    "bootstrap roll prod.yml --dry-run",
+    "bootstrap roll prod.yml",
+    "bootstrap roll racks.yml --in-place --reboot",
+]
 
-@verb(
-    examples=[
-        "bootstrap roll prod.yml --dry-run",
-        "bootstrap roll prod.yml",
-        "bootstrap roll racks.yml --in-place --reboot",
-    ]
-)
+
+@verb(examples=EXAMPLES)
 @file_argument()
 @option("--pool", metavar="POOL", help="Renew only the machines of this pool, or `managers`.")
 @option("--in-place", is_flag=True, help="Upgrade Docker on the running machines instead of replacing them.")
@@ -35,8 +35,11 @@ from bootstrap.core.session import Session
     help="Also reboot the machines that are upgraded in place, and those that wait for a reboot.",
 )
 @option("--dry-run", is_flag=True, help="Print the outdated machines in their order, and change nothing.")
+@give_up_option
 @click.pass_obj
-def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: bool, dry_run: bool) -> None:
+def command(
+    run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: bool, dry_run: bool, give_up: tuple[str, ...]
+) -> None:
     """Replace or upgrade outdated machines, so that the quorum and the services are kept.
 
     The command first applies the inventory, like `up`. Then it renews one worker as a test, the managers one at a time with the
@@ -46,7 +49,7 @@ def command(run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: b
     New machines replace the old ones. Hosts that the inventory lists (provider ssh) are always upgraded in place. There,
     --in-place also upgrades engines that bootstrap did not install.
     """
-    session = run.open(file)  # reads and checks the inventory
+    session = run.open(file, given_up=give_up)  # reads and checks the inventory
     if pool is not None:
         find_pool(session.cluster, pool)  # raises if there is none
     renewer = choose_renewer(session.cluster, in_place=in_place, reboot=reboot)

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.options import file_and, option, verb, words_argument
+from bootstrap.cli.options import file_and, give_up_option, option, verb, words_argument
 from bootstrap.cli.run import Run
 from bootstrap.core.lookup import find_pool
 from bootstrap.core.phases.scale import scale_group, scale_inventory
@@ -29,8 +29,9 @@ from bootstrap.model.cluster import Pool
     help="Change `count` in the inventory, then apply it; for pools with `count` and for managers.",
 )
 @option("--no-wait", is_flag=True, help="Do not wait until the machines have joined or left.")
+@give_up_option
 @click.pass_obj
-def command(run: Run, words: tuple[str, ...], write: bool, no_wait: bool) -> None:
+def command(run: Run, words: tuple[str, ...], write: bool, no_wait: bool, give_up: tuple[str, ...]) -> None:
     """Change the size of a pool.
 
     A pool with `min` and `max` can have any size between them, and `up` does not change it back. The size of a pool with
@@ -39,16 +40,16 @@ def command(run: Run, words: tuple[str, ...], write: bool, no_wait: bool) -> Non
     """
     file, word = file_and(words, "POOL=N")
     name, size = _parse_size(word)
-    session = run.open(file)
+    session = run.open(file, given_up=give_up)
     pool = _find_scalable(session, name)
     run.resume_with("scale", file, word)
     if write:
-        _scale_in_file(run, file, pool, size, wait=not no_wait)
+        _scale_in_file(run, file, pool, size, give_up, wait=not no_wait)
     else:
         scale_group(session, RunConsole(run), pool, size, wait=not no_wait)
 
 
-def _scale_in_file(run: Run, file: Path, pool: Pool, size: int, *, wait: bool) -> None:
+def _scale_in_file(run: Run, file: Path, pool: Pool, size: int, give_up: tuple[str, ...], *, wait: bool) -> None:
     """The changed file is checked and planned as a draft before it replaces the old one."""
     if not pool.size.fixed:
         raise UsageError("the pool has min and max, and no `count`", where=pool.name, fix="run it without --write")
@@ -57,7 +58,7 @@ def _scale_in_file(run: Run, file: Path, pool: Pool, size: int, *, wait: bool) -
     run.need_consent()
     before = file.read_bytes()
     with draft(file, with_count_in(before, pool.name, size)) as new:
-        session = _open_draft(run, new, file)
+        session = _open_draft(run, new, file, give_up)
         run.warn(new, file)
         scale_inventory(session, RunConsole(run), pool, size, draft=new, file=file, before=before, wait=wait)
 
@@ -78,10 +79,10 @@ def _find_scalable(session: Session, name: str) -> Pool:
     return pool
 
 
-def _open_draft(run: Run, new: Path, file: Path) -> Session:
+def _open_draft(run: Run, new: Path, file: Path, give_up: tuple[str, ...]) -> Session:
     """Open the draft. Its problems are reported with the name of the inventory."""
     try:
-        return run.open(new, name=file)
+        return run.open(new, name=file, given_up=give_up)
     except InvalidInventory as error:
         problems = [
             replace(problem, file=str(file)) if problem.file == str(new) else problem for problem in error.problems

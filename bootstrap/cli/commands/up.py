@@ -7,7 +7,16 @@ from pathlib import Path
 import click
 
 from bootstrap.cli.console import RunConsole
-from bootstrap.cli.options import Moment, choose_disks, disk_options, file_argument, foreign_options, option, verb
+from bootstrap.cli.options import (
+    Moment,
+    choose_disks,
+    disk_options,
+    file_argument,
+    foreign_options,
+    give_up_option,
+    option,
+    verb,
+)
 from bootstrap.cli.run import Run
 from bootstrap.core.phases.up import up
 from bootstrap.core.session import Session
@@ -31,10 +40,11 @@ _no_wait_option = option(
 @option("--at", type=Moment(), help="With --restore: use the last backups up to this time in UTC.")
 @option("--keep-going", is_flag=True, help="With --restore: load the rest of a dump after an error, and return 1.")
 @option("--inherit-backups", is_flag=True, help="Write to a repository that has the backups of an earlier cluster.")
+@give_up_option
 @click.pass_obj
 def command(
     run: Run, file: Path, foreign: str | None, *, use_disks: bool, new_disks: bool, roll: bool, no_wait: bool,
-    no_build: bool, restore: bool, at: str | None, keep_going: bool, inherit_backups: bool,
+    no_build: bool, restore: bool, at: str | None, keep_going: bool, inherit_backups: bool, give_up: tuple[str, ...],
 ) -> int:  # fmt: skip
     """Create or update the cluster.
 
@@ -48,7 +58,9 @@ def command(
     if restore and (roll or no_wait or use_disks):
         fix = "remove --roll, --no-wait and --use-disks"
         raise UsageError("--restore creates an empty cluster, and waits for it", fix=fix)
-    session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks), inherits=inherit_backups)
+    session = run.open(
+        file, foreign, disks=choose_disks(use_disks, new_disks), inherits=inherit_backups, given_up=give_up
+    )
     run.need_consent()
     run.warn(file)
     run.resume_with("up", file)

@@ -10,7 +10,7 @@ import click
 
 from bootstrap.agent.protocol.backups import DUMP
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
-from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status, StatusProblem
+from bootstrap.agent.protocol.status import HomeStatus, NodeStatus, ProblemEntry, Status, StatusProblem
 from bootstrap.agent.protocol.text import format_size, format_stamp
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.tables import Column, table
@@ -31,6 +31,7 @@ COLUMNS = (
 )
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
+HOMES = (Column("VOLUME"), Column("HOME"), Column("SERVICES", 1), Column("RETIRED ON", 2))
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
 BACKUPS = (Column("BACKUP"), Column("KIND", 2), Column("AGE"), Column("SIZE"), Column("DUE", 1), Column("LOADED", 1))
 MAX_NAMES = 6  # names in one line
@@ -44,6 +45,9 @@ def text(document: Status, room: int) -> str:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
     if document["disks"]:
         parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
+    if document["homes"] and document["nodes"]:
+        columns = HOMES if any(home["retired"] for home in document["homes"]) else HOMES[:-1]
+        parts.append(table(columns, [_home_row(home)[: len(columns)] for home in document["homes"]], room))
     if document["backups"]:
         parts.append(table(BACKUPS, [_backup_row(backup) for backup in document["backups"]], room))
     if https := document["https"]:
@@ -119,6 +123,12 @@ def _disk_row(disk: Mapping[str, Any]) -> list[str]:
         disk["last_snapshot"] or "none",
         disk["id"],
     ]
+
+
+def _home_row(home: HomeStatus) -> list[str]:
+    node = home["node"] or "no node"
+    place = f"disk {home['disk']} on {node}" if home["disk"] else node
+    return [home["volume"], place, ", ".join(home["services"]), ", ".join(home["retired"])]
 
 
 def _backup_row(backup: Mapping[str, Any]) -> list[str]:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Literal, NamedTuple
 
-from bootstrap.agent.health import faults, loops, nodes
+from bootstrap.agent.health import faults, homes, loops, nodes
 from bootstrap.agent.health.advice import advise, advise_note
 from bootstrap.agent.protocol.status import Status
 from bootstrap.core.health import (
@@ -36,7 +36,7 @@ class Feature(NamedTuple):
 
     check: Callable[[InventoryFacts, Provider], FeatureHealth | None]
     when: When
-    key: Literal["backups", "disks", "https"] | None = None  # of its document in the status
+    key: Literal["backups", "disks", "homes", "https"] | None = None  # of its document in the status
     causes_others: bool = False  # its problems are listed first
 
 
@@ -47,8 +47,13 @@ def _check_faults(facts: InventoryFacts, _: Provider) -> FeatureHealth:
     )
 
 
+def _describe_homes(facts: InventoryFacts, _: Provider) -> FeatureHealth:
+    return FeatureHealth((), homes.note_homes(facts), homes.describe_homes(facts))
+
+
 FEATURES = (
     Feature(disks.check_disks, When.ALWAYS, "disks", causes_others=True),
+    Feature(_describe_homes, When.ALWAYS, "homes"),
     Feature(https.check_https, When.ALWAYS, "https"),
     Feature(background.check_targets, When.ALWAYS),
     Feature(backups.describe_backups, When.ALWAYS, "backups"),

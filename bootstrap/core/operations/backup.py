@@ -14,6 +14,7 @@ from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING, Control, pa
 from bootstrap.agent.protocol.names import HOOK_TIMEOUT
 from bootstrap.agent.protocol.requests import Restore
 from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.homes import read_volume_states
 from bootstrap.core.operations.lost_quorum import FormerMember, find_loss
 from bootstrap.core.operations.recovery import restore_quorum
 from bootstrap.core.plan.planning import diff
@@ -304,7 +305,7 @@ def restore(
     first, successor = managers.first, managers.successor
     yield Note(f"{first.where}: creates the swarm from the backup {backup.described['name']}")
     content = b64encode(backup.content).decode()
-    document = Restore(backup=content, key=key.reveal() if key else "")
+    document = Restore(backup=content, key=key.reveal() if key else "", volumes=read_volume_states(session))
     timeout = RESTORE_TIMEOUT + HOOK_TIMEOUT * len(session.cluster.managers.hooks.pre_join)
     restored = first.call(verbs.RESTORE, document=document, timeout=timeout)
     if successor is not None:

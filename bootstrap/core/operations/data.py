@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import NamedTuple
 
+from bootstrap.agent.health import shorten_list
 from bootstrap.agent.health.repository import MARK, parse_listing
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.backups import (
@@ -104,13 +105,20 @@ def back_up(session: Session, names: Sequence[str], results: dict[str, Result], 
     requests = {name: Request(kind=BACKUP, name=name, accept=accept) for name in names}
     runs = {name: agent.call(verbs.REQUEST_RUN, document=request)["run"] for name, request in requests.items()}
     for name, run in runs.items():
-        results[name] = yield from _await_run(session, agent, name, run)
+        results[name] = yield from await_run(session, agent, name, run)
 
 
-def request_load(kind: str, snapshot: Snapshot) -> Request:
-    return Request(
-        kind=kind, name=snapshot["name"], snapshot=snapshot["id"], size=snapshot["size"] or 0, made=snapshot["time"]
-    )
+def request_load(kind: str, name: str, snapshot: Snapshot) -> Request:
+    request = Request(kind=kind, name=name, snapshot=snapshot["id"], size=snapshot["size"] or 0, made=snapshot["time"])
+    return request if snapshot["name"] == name else {**request, "source": snapshot["name"]}
+
+
+def require_same_agents(cluster: Cluster, view: View) -> None:
+    """For a request with keys that an older agent would ignore. Any manager can become the leader."""
+    managers = (node for node in view.nodes if node["role"] == "manager" and node["state"] == "ready")
+    if any(view.agent.up_to_date(next(iter(node["agents"]), "")).sends for node in managers):
+        what = "the managers have another version of the agent"
+        raise BootstrapError(what, where=cluster.name, fix=f"run `bootstrap up {cluster.file}`", code="old_agent")
 
 
 def require_new_agents(cluster: Cluster, asked: Asked, name: str, ability: str, other_way: str = "") -> None:
@@ -128,7 +136,7 @@ def require_new_agents(cluster: Cluster, asked: Asked, name: str, ability: str, 
 def load(session: Session, agent: Agent, request: Request, ended: Callable[[Result], None]) -> Iterator[Event]:
     """Carry out a restore or a trial. Raises BootstrapError if it fails."""
     name = request["name"]
-    result = yield from _await_run(session, agent, name, agent.call(verbs.REQUEST_RUN, document=request)["run"])
+    result = yield from await_run(session, agent, name, agent.call(verbs.REQUEST_RUN, document=request)["run"])
     if result["error"]:
         fix = result["fix"] or "correct the cause, then run the same command again"
         what, code = ("trial", "test_failed") if request["kind"] == TEST else ("restore", "restore_failed")
@@ -136,7 +144,7 @@ def load(session: Session, agent: Agent, request: Request, ended: Callable[[Resu
     ended(result)
 
 
-def _await_run(session: Session, first: Agent, name: str, run: str) -> Generator[Event, None, Result]:
+def await_run(session: Session, first: Agent, name: str, run: str) -> Generator[Event, None, Result]:
     """The leader limits the time of a run. If a manager fails, another one is asked."""
     agent: Agent | None = first
     alive, said = session.clock.now(), ""
@@ -205,6 +213,25 @@ def list_anywhere(session: Session) -> Listing:
         listed = parse_listing(restic.list_snapshots(wanted.to, read_values(session.cluster, wanted)))
         listing = {"snapshots": listed, "uid": ""}
     return {**listing, "snapshots": [snapshot for snapshot in listing["snapshots"] if snapshot["kind"] != MARK]}
+
+
+def choose_named(cluster: Cluster, listing: Listing, name: str, at: str | None) -> Snapshot:
+    """Like `choose`. An ID can also be that of an entry which the inventory does not have any more, as after a rename."""
+    items = require_backups(cluster).items
+    alike = [own for own in listing["snapshots"] if own["kind"] == items[name]["kind"] and own["state"] != INCOMPLETE]
+    named = [own for own in alike if at and not parse_moment(at) and own["id"].startswith(at[: len(own["id"])])]
+    source = named[-1]["name"] if named else name
+    if source != name and source in items:
+        fix = f"`bootstrap backups FILE {name}` lists those of {name}"
+        raise BootstrapError(f"backup {at} belongs to {source}", where=name, fix=fix, code="no_backup")
+    try:
+        return choose(listing, source, items[name], at)
+    except BootstrapError as error:
+        former = {own["name"]: own["id"] for own in alike if own["name"] not in items and own["state"] == GOOD}
+        if former and error.code == "no_backup":
+            options = shorten_list(f"--at {key} for {old}" for old, key in former.items())
+            error.fix = f"after a rename, choose a backup of the old name by its ID: {options}"
+        raise
 
 
 def choose(listing: Listing, name: str, item: Item, at: str | None) -> Snapshot:

@@ -19,6 +19,7 @@ from bootstrap.agent.protocol.requests import Recover
 from bootstrap.agent.protocol.status import Status
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.homes import read_volume_states, rehome
 from bootstrap.core.operations.lost_quorum import LOOK_TIMEOUT, FormerMember, Loss, require_formed_control
 from bootstrap.core.operations.replace import manager_changes
 from bootstrap.core.session import Session
@@ -62,6 +63,7 @@ def restore_quorum(
     session = changed(session, again="recover")
     agent = loss.agents[chosen.name]
     others = {name: other for name, other in loss.agents.items() if name != chosen.name}
+    volumes = read_volume_states(session)  # before any engine is stopped
     if not loss.resumes:
         yield Note(f"{chosen.name}: continues the swarm; the other managers are kept out of it")
         agent.call(verbs.RECOVER_BEGIN, document=Recover(aside=chosen.aside), timeout=STOP_TIMEOUT)
@@ -72,7 +74,11 @@ def restore_quorum(
     control = require_formed_control(session)
     fenced: Recover = {"epoch": control["epoch"], "removed": control["removed"]}
     if control["phase"] == RECOVERING or not loss.resumes or _is_only_manager(session):
-        request: Recover = {"gone": _gone(session, loss, chosen), "key": key.reveal() if key else ""}
+        request: Recover = {
+            "gone": _gone(session, loss, chosen),
+            "key": key.reveal() if key else "",
+            "volumes": volumes,
+        }
         answer = _force(agent, others, request)
         reach("quorum.forced")
         yield Note(f"{chosen.name}: the swarm has a quorum again; it has {answer['services']} services")
@@ -82,6 +88,10 @@ def restore_quorum(
     reach("quorum.released")
     if isinstance(session.provider, RestoresControl) and (loss.begun or loss.resumes):
         _repeat(session, session.provider.admit_workers)  # after a backup, also if `recover` completes its restoration
+    yield from _complete(session, loss, agent, parallel)
+
+
+def _complete(session: Session, loss: Loss, agent: Agent, parallel: int) -> Iterator[Event]:
     yield from _add_managers(session, loss, parallel)
     _repeat(session, lambda: session.ask().agent.call(verbs.ROTATE, "--role", "all", timeout=ROTATE_TIMEOUT))
     reach("quorum.rotated")
@@ -198,6 +208,7 @@ def _unmark_successors(session: Session) -> Sequence[Instance]:
 def _settle(session: Session, agent: Agent) -> Iterator[Event]:
     """Wait for a moment until the cluster is healthy and all services have their tasks. Report those that do not."""
     try:
+        yield from rehome(session)
         yield from session.wait_healthy(SETTLE_TIMEOUT, start_stopped=False)
     except InterruptedRun:
         raise

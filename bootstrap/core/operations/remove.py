@@ -6,11 +6,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from bootstrap.agent.data_guard import Fate
 from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.protocol.report import NodeFacts, NodeName, NodeReport
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event
+from bootstrap.core.operations.homes import guard_machines
 from bootstrap.core.operations.targets import wait_for_targets
 from bootstrap.core.session import Session
 from bootstrap.core.wait.ready import responds
@@ -62,11 +64,14 @@ def leads(session: Session, node: NodeName | None) -> bool:
     return node is not None and any(other["id"] == node["id"] and other["leader"] for other in session.ask().nodes)
 
 
-def describe_removal(session: Session, member: Member) -> list[str]:
-    """What a person should know before the member leaves: the data on it, and how long a failed manager takes."""
+def guard_removal(session: Session, member: Member, fate: Fate) -> list[str]:
+    """What a person should know before the member leaves: the data on it, and how long a failed manager takes.
+
+    BootstrapError if its data must not have this fate.
+    """
+    lines = guard_machines(session, [member.instance.id] if member.instance else [], fate)
     if member.node is None:
-        return []
-    lines = session.describe_volumes([member.node])
+        return lines
     if member.node["state"] == "down" and member.instance is not None and member.instance.state == "running":
         lines.append(
             f"{member.name}: it is down; if its containers cannot be stopped on the machine, they lose what they have not saved"

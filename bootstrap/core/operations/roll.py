@@ -10,11 +10,13 @@ from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Protocol
 
+from bootstrap.agent.data_guard import Fate
 from bootstrap.agent.protocol.control import NO_CONTROL, Held
 from bootstrap.agent.protocol.names import LABEL_HOLD, is_suspended
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
+from bootstrap.core.operations.homes import guard_machines, rehome
 from bootstrap.core.operations.remove import Member
 from bootstrap.core.operations.replace import refuse_pair, replace_workers
 from bootstrap.core.operations.replace import replace as replace_member
@@ -118,6 +120,7 @@ class NewMachines:
         _check_engines(session, pool)
 
     def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
+        guard_machines(session, [member.instance.id for member in step if member.instance], Fate.DELETED)
         keep_availability(session, step)
         if len(step) == 1:
             done = yield from replace_member(session, step[0], parallel=parallel, leader_stays=leader_stays)
@@ -125,6 +128,7 @@ class NewMachines:
             done = yield from replace_workers(session, step, parallel=parallel)
         if not done:
             forget_availability(session, step)
+        yield from rehome(session)
         return step if done else []
 
 

@@ -25,7 +25,7 @@ def list_interruptions(session: Session, absences: Sequence[Absence]) -> list[st
     if not absences:
         return []
     view = session.ask()
-    lines = [f"{names}: {sentence}" for names, sentence in moves.describe_interruptions(view, absences)]
+    lines = [f"{names}: {sentence}" for names, sentence, _ in moves.describe_interruptions(view, absences)]
     if moves.has_services(view) and not moves.moves_tasks(view):
         lines.append(f"the agents are too old to move tasks first; `bootstrap up {session.cluster.file}` updates them")
     drained = {node["id"] for absence in absences if not absence.restart for node in absence.nodes}
@@ -37,14 +37,14 @@ def list_closed_ports(session: Session, names: Sequence[str]) -> list[str]:
     return [f"{name}: {text}" for name, text in moves.describe_closed_ports(session.ask(), names)] if names else []
 
 
-def wait_for_pools(session: Session) -> Iterator[Event]:
+def wait_for_pools(session: Session, limit: float = FIRST_BOOT_TIMEOUT) -> Iterator[Event]:
     """Wait until the machines of a new cluster accept tasks. If some do not, the stacks are deployed all the same."""
     sizes = session.provider.sizes()
 
     def wanted(machines: Sequence[Instance]) -> list[str]:
         return [name for pool, size in sizes.items() for name in grouped(pool, size, ())(machines)]
 
-    limit = min(FIRST_BOOT_TIMEOUT, max(pool.timeouts.boot for pool in session.cluster.groups))
+    limit = min(limit, max(pool.timeouts.boot for pool in session.cluster.groups))
     with suppress(BootstrapError):  # the wait for a healthy cluster reports the cause
         yield from wait_in_service(
             session.status, session.provider.instances, wanted, session.wait_settings(limit), session.machine_repair

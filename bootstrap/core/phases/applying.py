@@ -10,10 +10,11 @@ from bootstrap.checkpoint import reach
 from bootstrap.core.operations.replace import end_replacement
 from bootstrap.core.operations.successors import end_enlargement
 from bootstrap.core.operations.tasks import list_new_stacks, wait_for_pools
-from bootstrap.core.phases.confirming import is_enlarged, require_possible
+from bootstrap.core.phases.confirming import is_enlarged
 from bootstrap.core.phases.console import Console
+from bootstrap.core.plan.homes import refuse_undecided
 from bootstrap.core.session import Session
-from bootstrap.errors import FailedTogether
+from bootstrap.errors import FailedTogether, require_possible
 from bootstrap.model.resource import Action, Plan
 
 _DELETING = frozenset({Action.DELETE, Action.REPLACE})
@@ -99,7 +100,9 @@ def apply_inside_swarm(
     if failure:
         plan = _without_failed(plan, failure)
     reach("up.planned_inside")
-    require_possible(plan.refusals)
+    if failure and refuse_undecided(plan):  # the machine that has failed may have the data
+        raise failure
+    require_possible([*plan.refusals, *refuse_undecided(plan)])
     if not plan:
         session.copy_images()
         return

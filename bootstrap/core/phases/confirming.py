@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from bootstrap.checkpoint import reach
 from bootstrap.core.health.spread import ENLARGED
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import require_possible
 from bootstrap.model.resource import Plan
 
 
@@ -27,16 +25,6 @@ def confirm_plan(console: Console, plan: Plan) -> None:
     if asks:
         console.confirm("apply this plan?")
     reach("up.agreed")
-
-
-def require_possible(refusals: Sequence[BootstrapError]) -> None:
-    """Raise the refusals of a plan as one error, which has the code of the first."""
-    errors = list({str(refusal): refusal for refusal in refusals}.values())
-    if len(errors) > 1:
-        fix = "; ".join(dict.fromkeys(f"{refusal.where}: {refusal.fix}" for refusal in errors))
-        raise BootstrapError("; ".join(map(str, errors)), fix=fix, code=errors[0].code)
-    if errors:
-        raise errors[0]
 
 
 def is_enlarged(plan: Plan) -> bool:

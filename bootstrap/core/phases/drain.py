@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from bootstrap.agent.data_guard import Fate
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.lookup import find_node, refuse_unknown
+from bootstrap.core.operations.homes import guard_machines
 from bootstrap.core.operations.tasks import list_interruptions
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.swarm.moves import Absence
-from bootstrap.swarm.volumes import Fate
 
 
 def drain_node(session: Session, console: Console, word: str) -> NodeStatus:
@@ -18,7 +19,8 @@ def drain_node(session: Session, console: Console, word: str) -> NodeStatus:
     with session.locked(f"drain {word}", console.lock_timeout, word):
         node = find_node(session, word)
         pool = session.cluster.pool(str(node["pool"])) or session.cluster.managers
-        for line in (*session.describe_volumes([node], Fate.STAYS), *list_interruptions(session, [Absence([node])])):
+        data = guard_machines(session, filter(None, [node["instance"]]), Fate.STAYS)
+        for line in (*data, *list_interruptions(session, [Absence([node])])):
             console.say(line, level="warning")
         try:
             session.drain(node["id"], pool.timeouts.drain)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from bootstrap.core.health.notes import note_builds
-from bootstrap.core.phases.confirming import require_possible
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
+from bootstrap.errors import require_possible
 from bootstrap.model.resource import Plan
 from bootstrap.swarm.images import NOT_BUILT
 from bootstrap.swarm.refusals import PASSING_REFUSALS, SHELL_REFUSALS

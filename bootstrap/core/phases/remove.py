@@ -5,8 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
+from bootstrap.core.data.steps import fate_of_removed
 from bootstrap.core.lookup import find_member_to_change, refuse_unknown
-from bootstrap.core.operations.remove import Member, describe_removal, remove
+from bootstrap.core.operations.homes import rehome
+from bootstrap.core.operations.remove import Member, guard_removal, remove
 from bootstrap.core.operations.tasks import list_interruptions
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
@@ -31,12 +33,14 @@ def remove_node(session: Session, console: Console, word: str, *, file: Path) ->
         if member.instance is not None:  # its node's ID does not exist any more when the node is removed
             console.resume_with("remove", file, member.name)
         events = remove(session, member, parallel=console.parallel)  # raises here if too few managers would remain
-        lines = [_consequence(session, member), *describe_removal(session, member)]
+        fate = fate_of_removed(session.cluster, member.node)
+        lines = [_consequence(session, member), *guard_removal(session, member, fate)]
         lines += list_interruptions(session, [Absence([member.node])] if member.node else [])
         console.explain("\n".join(lines))
         console.confirm("remove it?")
         console.start_progress()
         console.follow(events, finish=True)
+        console.follow(rehome(session), finish=True)
         return _read_removal(session, member)
 
 

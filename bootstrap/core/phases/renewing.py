@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from bootstrap.agent.data_guard import Fate
+from bootstrap.core.operations.homes import guard_machines
 from bootstrap.core.operations.in_place import InPlace
 from bootstrap.core.operations.roll import NEW_MACHINES, Renewer, Step, plan_roll, roll
 from bootstrap.core.operations.successors import describe_absence
@@ -12,9 +14,9 @@ from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
 from bootstrap.errors import UsageError
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.moves import Absence
-from bootstrap.swarm.volumes import Fate
 
 
 def choose_renewer(cluster: Cluster, *, in_place: bool = False, reboot: bool = False) -> Renewer:
@@ -28,8 +30,15 @@ def choose_renewer(cluster: Cluster, *, in_place: bool = False, reboot: bool = F
 
 def complete_upgrades(session: Session, console: Console, renewer: Renewer) -> None:
     """Complete the upgrades that an interrupted run has begun. The user has confirmed them then."""
-    if isinstance(renewer, InPlace):
+    if isinstance(renewer, InPlace) and session.provider.control() is not None:
         console.follow(renewer.complete(session, console.parallel), finish=True)
+
+
+def guard_outdated(session: Session, plan: Plan, pool: str | None, renewer: Renewer) -> None:
+    """Raise BootstrapError before the plan is applied if the machines that are replaced after it have data."""
+    if renewer is NEW_MACHINES and not plan.unknown:
+        instances = [member.instance.id for member in renewer.find(session, pool) if member.instance]
+        guard_machines(session, instances, Fate.DELETED)
 
 
 def renew_outdated(
@@ -61,10 +70,11 @@ def name_kept_engines(console: Console, renewer: Renewer) -> None:
 
 
 def list_consequences(session: Session, steps: Sequence[Step], renewer: Renewer) -> list[str]:
-    """What happens to the data on the machines of the steps, and which services are interrupted."""
+    """What happens to the data on the machines of the steps, and which services are interrupted. See `guard_machines`."""
     names = {member.name for step in steps for member in step}
     nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
-    volumes = session.describe_volumes(nodes, Fate.DELETED if renewer is NEW_MACHINES else Fate.STAYS)
+    instances = [member.instance.id for step in steps for member in step if member.instance]
+    volumes = guard_machines(session, instances, Fate.DELETED if renewer is NEW_MACHINES else Fate.STAYS)
     absences = [describe_absence(session, step) for step in steps]
     if renewer is not NEW_MACHINES:
         absences = [Absence(absence.nodes) for absence in absences]

@@ -8,9 +8,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.core.data.steps import fate_of_replaced
 from bootstrap.core.events import Event
 from bootstrap.core.lookup import find_member_to_change, refuse_unknown
-from bootstrap.core.operations.remove import Member, describe_removal
+from bootstrap.core.operations.homes import rehome
+from bootstrap.core.operations.remove import Member, guard_removal
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import keep_availability
 from bootstrap.core.operations.successors import (
@@ -59,6 +61,7 @@ def replace_node(session: Session, console: Console, word: str, *, file: Path) -
         console.start_progress()
         with console.progress as progress:
             progress.follow(_update_hint(session, console, file, events, name=member.name, old=old), finish=True)
+            progress.follow(rehome(session), finish=True)
             progress.follow(spread_after(session, "`replace`", pools=[pool] if pool else []))
         return _read_replacement(session, member, known, old)
 
@@ -86,10 +89,11 @@ def _has_unrecorded_successor(session: Session, name: str, old: str | None) -> b
 
 
 def _describe(session: Session, member: Member, *, enlarges: bool) -> list[str]:
-    """What happens to the member's machine, its data and its tasks."""
+    """What happens to the member's machine, its data and its tasks. BootstrapError if data would be lost."""
+    data = guard_removal(session, member, fate_of_replaced(session.cluster))
     absence = describe_absence(session, [member])
     interruptions = list_interruptions(session, [absence if member.manager else absence._replace(successors=enlarges)])
-    return [_consequence(session, member), *describe_removal(session, member), *interruptions]
+    return [_consequence(session, member), *data, *interruptions]
 
 
 def _consequence(session: Session, member: Member) -> str:

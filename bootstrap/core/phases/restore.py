@@ -21,6 +21,9 @@ from bootstrap.agent.protocol.backups import (
     Snapshot,
     Users,
 )
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.homes import describe_home
+from bootstrap.core.data.relocation import plan_rescue
 from bootstrap.core.operations import data, download
 from bootstrap.core.operations.tasks import wait_for_tasks
 from bootstrap.core.phases.console import Console
@@ -64,10 +67,10 @@ def restore_data(
         continues = begun is not None and begun is report["restoration"]
         listing = data.list_in_cluster(agent)
         at = request["at"] or _find_earlier_choice(begun, listing["snapshots"], continues=continues)
-        snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
+        snapshot = data.choose_named(session.cluster, listing, name, at)
         is_done = begun is not None and not continues and begun["snapshot"] == snapshot["id"]
         saves = request["save"] and not (begun and continues and begun["touched"])
-        request = {**request, **data.request_load(RESTORE, snapshot), "save": saves}
+        request = _complete(session, view, {**request, **data.request_load(RESTORE, name, snapshot), "save": saves})
         if is_done:
             console.say(_DONE_BEFORE)
         else:
@@ -86,10 +89,10 @@ def load_in_trial(session: Session, console: Console, name: str, *, at: str | No
     agent, _, _ = asked = data.ask_manager(session, [name])
     data.require_new_agents(session.cluster, asked, name, "test a backup")
     listing = data.list_in_cluster(agent)
-    snapshot = data.choose(listing, name, data.select_items(session.cluster, name)[name], at)
+    snapshot = data.choose_named(session.cluster, listing, name, at)
     console.say(f"testing backup {snapshot['id']} ({data.describe(snapshot, listing)}); the database is not changed")
     console.start_progress()
-    console.follow(data.load(session, agent, {**data.request_load(TEST, snapshot), "test": True}, lambda _: None))
+    console.follow(data.load(session, agent, {**data.request_load(TEST, name, snapshot), "test": True}, lambda _: None))
     return snapshot
 
 
@@ -102,9 +105,9 @@ def download_backup(
     target = download.find_target(path, source)
     download.require_restic()
     listing = data.list_anywhere(session)
-    snapshot = data.choose(listing, name, item, at)
+    snapshot = data.choose_named(session.cluster, listing, name, at)
     console.say(f"downloading from backup {snapshot['id']} ({data.describe(snapshot, listing)})")
-    download.download(session.cluster, snapshot, source, target)
+    download.download(session.cluster, snapshot, download.find_source(snapshot["name"], item["kind"], only), target)
     return snapshot, target
 
 
@@ -117,6 +120,16 @@ def abort_restore(session: Session, console: Console, name: str | None, *, confi
             confirm(unfinished)
             view.current_agent.call(verbs.ABORT_RESTORE)
     return bool(unfinished)
+
+
+def _complete(session: Session, view: View, request: Request) -> Request:
+    """If the home of the data is lost, it gets a new one. Then there is nothing to save, or to protect with a trial."""
+    has_homes = bool((view.document["control"] or NO_CONTROL)["homes"]) and not request["into"]
+    if has_homes and (relocation := plan_rescue(session.survey_data(), request["name"])):
+        request = {**request, "relocation": relocation, "save": False, "test": False}
+    if "relocation" in request or "source" in request:
+        data.require_same_agents(session.cluster, view)
+    return request
 
 
 def _require_agents(session: Session, asked: data.Asked, request: Request, users: Users) -> None:
@@ -183,6 +196,8 @@ def _describe_effect(
     request: Request, snapshot: Snapshot, described: str, stops: Sequence[str], *, continues: bool
 ) -> str:
     backup = f"backup {snapshot['id']} ({described}, {snapshot['state']})"
+    backup += f" of {request['source']}" if "source" in request else ""
+    homes = request["relocation"]["homes"] if "relocation" in request else {}
     if request["into"]:
         return f"{backup} will be restored into the volume {request['into']}"
     target = "all files of the volume" if snapshot["kind"] == VOLUME else "the databases of the service"
@@ -190,6 +205,7 @@ def _describe_effect(
         *["continuing an unfinished restore"] * continues,
         f"{backup} will overwrite {target} {request['name']}",
         *["nothing is changed unless it first loads in a trial"] * request["test"],
+        *(f"the home of {volume} is lost or down, so {describe_home(homes[volume])} becomes its home" for volume in homes),
         *stops,
         *([] if continues else ["the present state is saved first" if request["save"] else "the present state is not saved"]),
     ])  # fmt: skip

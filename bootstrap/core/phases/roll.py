@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from bootstrap.core.operations.in_place import InPlace
 from bootstrap.core.operations.roll import Renewer, Step, find_successors, plan_roll, require_cluster
 from bootstrap.core.phases.confirming import confirm_plan, make_plan
 from bootstrap.core.phases.console import Console
-from bootstrap.core.phases.renewing import complete_upgrades, list_consequences, name_kept_engines, renew_outdated
+from bootstrap.core.phases.renewing import (
+    complete_upgrades,
+    guard_outdated,
+    list_consequences,
+    name_kept_engines,
+    renew_outdated,
+)
 from bootstrap.core.phases.up import apply_confirmed
 from bootstrap.core.phases.waiting import wait_until_healthy
+from bootstrap.core.plan.homes import OLD_VERSION
 from bootstrap.core.session import Session
+from bootstrap.errors import require_possible
 
 
 def roll_cluster(
@@ -24,6 +33,10 @@ def roll_cluster(
         console.start_progress()
         complete_upgrades(session, console, renewer)
         plan = make_plan(session)
+        if not plan:  # then nothing of an older inventory is applied
+            plan = replace(plan, refusals=tuple(error for error in plan.refusals if error.code != OLD_VERSION))
+        require_possible(plan.refusals)
+        guard_outdated(session, plan, pool, renewer)
         confirm_plan(console, plan)
         apply_confirmed(session, console, plan, wait=True)
         steps, before = renew_outdated(session, console, pool, renewer)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.checkpoint import reach
+from bootstrap.core.operations.homes import guard_shrinking, rehome
 from bootstrap.core.operations.remove import require_known
 from bootstrap.core.operations.successors import end_enlargement, read_enlarged
 from bootstrap.core.phases.confirming import confirm_plan, make_plan
@@ -25,6 +26,7 @@ def scale_group(session: Session, console: Console, pool: Pool, size: int, *, wa
     _check_bounds(pool, size)
     with session.locked(f"scale {pool.name}={size}", console.lock_timeout):
         _require_manager(session, session.plan_up)  # a plan that is refused must not leave a changed size
+        warnings = guard_shrinking(session, pool, size)
         if pool.name in read_enlarged(session):  # else the next `up` would reduce the new size
             console.start_progress()
             console.follow(end_enlargement(session, console.parallel, pool.name), finish=True)
@@ -33,12 +35,14 @@ def scale_group(session: Session, console: Console, pool: Pool, size: int, *, wa
         reach("scale.sized")
         console.say(f"{pool.name}: scaling to {size}")
         plan = _plan_of_pool(session, pool.name)
-        for line in session.describe_shrinking(pool.name, size, plan):
+        for line in warnings:
             console.say(line, level="warning")
         console.start_progress()
         console.follow(session.apply(plan, parallel=console.parallel), finish=True)
         reach("scale.applied")
+        console.follow(rehome(session), finish=True)
         status = wait_until_healthy(session, console, wait=wait, scaled=ScaledPool(pool.name, plan))
+        console.follow(rehome(session), finish=True)  # a cloud has chosen its machines only now
     console.show_status(status)
 
 

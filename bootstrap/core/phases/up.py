@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
+from bootstrap.agent.protocol.status import Status
 from bootstrap.core.health.unapplied import refuse_skipped
 from bootstrap.core.operations.builds import build_images
 from bootstrap.core.operations.data import end_restoring
@@ -17,13 +18,16 @@ from bootstrap.core.phases.applying import (
     update_agents,
     without_kinds,
 )
-from bootstrap.core.phases.confirming import confirm_plan, make_plan, require_possible
+from bootstrap.core.phases.confirming import confirm_plan, make_plan
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.leftovers import report_leftovers
 from bootstrap.core.phases.reporting import report_versions, warn_of_unapplied, warn_of_unrestored
-from bootstrap.core.phases.waiting import wait_for_swarm, wait_until_healthy
+from bootstrap.core.phases.waiting import wait_for_homes, wait_until_healthy
+from bootstrap.core.plan.homes import refuse_undecided
 from bootstrap.core.plan.stacks import detach_stacks, list_deployed
 from bootstrap.core.session import Session
+from bootstrap.core.wait.release import Release
+from bootstrap.errors import require_possible
 from bootstrap.model.resource import Plan
 
 
@@ -39,11 +43,12 @@ def up(session: Session, console: Console, *, build: bool = True, wait: bool = T
             from bootstrap.core.phases import renewing  # noqa: PLC0415 - not always needed
 
             renewer = renewing.choose_renewer(session.cluster)
-            if session.provider.control() is not None:
-                renewing.complete_upgrades(session, console, renewer)
+            renewing.complete_upgrades(session, console, renewer)
         # Plan, and ask for confirmation.
         plan = make_plan(session)
         require_possible([*plan.refusals, *refuse_skipped(plan)])
+        if roll:
+            renewing.guard_outdated(session, plan, None, renewer)
         confirm_plan(console, plan)
         expect_leftovers(plan)
         # Apply the plan.
@@ -61,10 +66,16 @@ def up(session: Session, console: Console, *, build: bool = True, wait: bool = T
             end_restoring(session)
         if wait and list_new_stacks(applied):
             console.follow(spread_new_stacks(session, applied))
-    # Report the result.
+    _report_result(session, console, status, release, (plan, applied))
+
+
+def _report_result(
+    session: Session, console: Console, status: Status, release: Release | None, plans: tuple[Plan, Plan]
+) -> None:
+    """`plans` are the confirmed one, and the one that had what is inside the swarm."""
     console.show_status(status)
     report_versions(console, release)
-    warn_of_unapplied(console, plan, applied)
+    warn_of_unapplied(console, *plans)
     warn_of_unrestored(console, session.cluster)
 
 
@@ -81,11 +92,16 @@ def apply_confirmed(session: Session, console: Console, plan: Plan, *, wait: boo
     """
     update_agents(session, console, plan)
     plan = without_kinds(undo_enlargement(session, console, plan), later)
-    if not plan.unknown:
+    # The stacks need a second plan if no manager responded, or if the home of a volume depends on new machines.
+    is_partial = bool(plan.unknown or refuse_undecided(plan))
+    if not is_partial:
         session.copy_images(plan)
-    failure, inside = apply_plan(session, console, plan), plan
-    if plan.unknown:  # no manager responded, so the plan contains nothing that is inside the swarm
-        inside = without_kinds(wait_for_swarm(session, console, wait=wait), later)
+    failure = apply_plan(
+        session, console, without_kinds(plan, {"stack", "network"} if is_partial and not plan.unknown else ())
+    )
+    inside = plan
+    if is_partial:
+        inside = without_kinds(wait_for_homes(session, console, wait=wait, has_failed=bool(failure)), later)
         update_agents(session, console, inside)
         apply_inside_swarm(session, console, inside, confirmed=bool(plan), failure=failure, wait=wait)
     if failure:

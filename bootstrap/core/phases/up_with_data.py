@@ -8,13 +8,14 @@ from functools import partial
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.backups import DUMP, READ, RESTORE, VOLUME, Request, Result
+from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health.unapplied import refuse_skipped
 from bootstrap.core.operations import data
 from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
 from bootstrap.core.phases.applying import apply_inside_swarm
-from bootstrap.core.phases.confirming import confirm_plan, make_plan, require_possible
+from bootstrap.core.phases.confirming import confirm_plan, make_plan
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.leftovers import report_leftovers
 from bootstrap.core.phases.reporting import report_versions
@@ -22,11 +23,12 @@ from bootstrap.core.phases.up import apply_confirmed, prepare
 from bootstrap.core.phases.waiting import wait_for_swarm, wait_until_healthy
 from bootstrap.core.plan.stacks import list_deployed
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.errors import BootstrapError, UsageError, require_possible
 from bootstrap.model.backups import ID
 from bootstrap.model.cluster import Stack
 from bootstrap.remote.agent import Agent
 from bootstrap.swarm.backups import SwarmBackups, plan_backups
+from bootstrap.swarm.homes import keep_pins
 from bootstrap.swarm.images import unbuilt_error
 from bootstrap.swarm.stack import DEPLOY_TIMEOUT, deployment, read_logins
 from bootstrap.swarm.view import View
@@ -110,7 +112,7 @@ def _restore_all(session: Session, loading: Loading) -> Iterator[Event]:
     for settings in planned.desired:
         assert isinstance(settings, SwarmBackups)  # noqa: S101
         settings.create(restoring=True, at=loading.at)
-    stacks = {stack.name: deployment(stack) for stack in cluster.stacks if stack.mounts}
+    stacks = {stack.name: deployment(stack) for stack in _list_pinned(session) if stack.mounts}
     for _ in range(MAX_ROUNDS):
         data.ask_manager(session).agent.call(verbs.PREPARE_VOLUMES, document=stacks, timeout=PREPARE_TIMEOUT)
         agent, report, _ = data.ask_manager(session)
@@ -123,6 +125,11 @@ def _restore_all(session: Session, loading: Loading) -> Iterator[Event]:
     raise BootstrapError("the nodes with the data keep changing", where=cluster.name, fix=fix, code="not_pinned")
 
 
+def _list_pinned(session: Session) -> list[Stack]:
+    homes = (session.provider.control() or NO_CONTROL)["homes"]
+    return [keep_pins(stack, homes) for stack in session.cluster.stacks]
+
+
 def _restore_missing(session: Session, agent: Agent, names: Sequence[str], loading: Loading) -> Iterator[Event]:
     listing, items = data.list_in_cluster(agent), data.require_backups(session.cluster).items
     chosen = {name: data.choose(listing, name, items[name], loading.at) for name in names}
@@ -131,12 +138,12 @@ def _restore_missing(session: Session, agent: Agent, names: Sequence[str], loadi
         for name in (name for name in names if items[name]["kind"] == kind):
             yield Note(f"{name}: restoring {data.describe(chosen[name], listing)}")
             keeps_going = loading.keep_going and bool(items[name]["database"])
-            request: Request = {**data.request_load(RESTORE, chosen[name]), "into": "", "keep_going": keeps_going}
+            request: Request = {**data.request_load(RESTORE, name, chosen[name]), "into": "", "keep_going": keeps_going}
             yield from data.load(session, agent, request, partial(loading.note, name))
 
     yield from restore(VOLUME)
     dumps = {name for name in names if items[name]["kind"] == DUMP}
-    for stack in session.cluster.stacks:
+    for stack in _list_pinned(session):
         if dumps & {f"{stack.name}_{service}" for service in stack.images}:
             yield Note(f"stack {stack.name}: starting its databases")
             _deploy_databases(session, agent, stack)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,9 +11,12 @@ from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.protocol.status import NodeStatus, Status
 from bootstrap.checkpoint import reach
+from bootstrap.core.data.advice import NO_HOME
 from bootstrap.core.operations.remove import require_known
+from bootstrap.core.operations.tasks import FIRST_BOOT_TIMEOUT, wait_for_pools
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.reporting import report_failed_tasks, report_versions
+from bootstrap.core.plan.homes import find_homes, refuse_undecided
 from bootstrap.core.session import Session
 from bootstrap.core.wait.blockers import resume_upkeep
 from bootstrap.core.wait.progress import in_words
@@ -44,6 +48,15 @@ def wait_for_swarm(session: Session, console: Console, *, wait: bool) -> Plan:
         if (session.provider.control() or NO_CONTROL)["phase"] != FORMED:  # else the next plan asks the managers anyway
             progress.follow(session.wait_formed(_boot_timeout(session)))
         reach("up.formed")
+    return _plan_with_manager(session, console)
+
+
+def wait_for_homes(session: Session, console: Console, *, wait: bool, has_failed: bool) -> Plan:
+    """The same, but homes are chosen only when all machines have joined, since any of them can be the best one."""
+    plan = wait_for_swarm(session, console, wait=wait)
+    if has_failed or not (find_homes(plan) or any(error.code == NO_HOME for error in plan.refusals)):
+        return plan
+    console.follow(wait_for_pools(session, limit=math.inf if refuse_undecided(plan) else FIRST_BOOT_TIMEOUT))
     return _plan_with_manager(session, console)
 
 

@@ -49,6 +49,8 @@ def order(plan: Plan) -> Waits:
     if len(changes) != len(plan.changes):
         raise ValueError("a plan has two changes of one key")
     waits: Waits = {step: set() for change in plan.changes for step in steps(change)}
+    first = {step for change in plan.changes if change.resource.comes_first for step in steps(change)}
+    waits |= {step: set(first) for step in waits.keys() - first}
     for step, other in (pair for change in plan.changes for pair in _must(change)):
         if step in waits and other in waits:
             waits[step].add(other)

@@ -122,6 +122,10 @@ def _refuse_changed_pools(cluster: Cluster, instances: Sequence[Instance]) -> It
             )
             paste = f"bootstrap ssh {cluster.file} NEW_NODE -- tar -C /var/lib/docker/volumes -x"
             fix = f"add a pool with another name, stop the service, and copy its volume with `{copy} | {paste}`"
+            if cluster.is_strict:
+                fix = (
+                    "add a pool with another name, and bring each service there with `bootstrap move FILE SERVICE NODE`"
+                )
             yield BootstrapError(what, where=f"pools.{pool.name}", fix=fix, code="pool_has_machines")
 
 

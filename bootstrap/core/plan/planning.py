@@ -10,10 +10,13 @@ from graphlib import TopologicalSorter
 from bootstrap.agent.health import Note
 from bootstrap.agent.health.status import describe_nodes
 from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, RECOVERING, Control, Replacement
+from bootstrap.core.data.steps import describe_plan
+from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.drift import repeated_versions
 from bootstrap.core.health.exposure import removed_sites
 from bootstrap.core.health.failed_tasks import show_log
+from bootstrap.core.health.interruptions import closed_port_notes, interruption_notes
 from bootstrap.core.health.logs import note_new_containers
 from bootstrap.core.health.notes import mixed_engines, newer_agent, with_notes
 from bootstrap.core.health.unapplied import (
@@ -25,9 +28,9 @@ from bootstrap.core.health.unapplied import (
     skipped_stacks,
     unapplied_notes,
 )
-from bootstrap.core.health.volumes import closed_port_notes, interruption_notes, volume_notes
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.features import PlanFacts, list_swarm_kinds, plan_features
+from bootstrap.core.plan.homes import with_homes
 from bootstrap.core.plan.stacks import with_previews
 from bootstrap.core.reads import read_swarm
 from bootstrap.errors import BootstrapError
@@ -52,7 +55,7 @@ from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observ
 
 
 def plan_up(cluster: Cluster, provider: Provider, say: Callable[[str], None], *, previews: bool = False) -> Plan:
-    """The plan of `up`, with `previews` also what it does to the services of stacks.
+    """The plan of `up`, with `previews` also what it does to the services of stacks, and to their data.
 
     If a replacement is in progress, the additional manager stays, and a note says that `up` removes it later.
     """
@@ -68,6 +71,7 @@ def plan_up(cluster: Cluster, provider: Provider, say: Callable[[str], None], *,
     if previews:
         stacks = [resource for resource in listed.desired if isinstance(resource, SwarmStack)]
         plan = with_previews(plan, cluster, provider, stacks, say)
+        plan = with_homes(plan, DataSurvey.of(cluster, provider, control, listed.view, listed.instances))
     return with_notes(plan, cluster, control)
 
 
@@ -130,14 +134,16 @@ def _plan_with_resources(
         *mixed_engines(cluster, control, view, listed.desired, listed.instances),
         *newer_agent(view),
         *features.notes,
-        *(note.as_json() for note in _consequences(cluster, view, plan, listed.instances)),
+        *(note.as_json() for note in _consequences(cluster, control, view, plan, listed.instances)),
     )
     agents = diff(cluster.name, *outdated_agents(view, provider, listed.instances, listed.leaving))
     return replace(plan, notes=notes, agents=agents.changes, refusals=refusals), listed
 
 
-def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances: Sequence[Instance]) -> Iterator[Note]:
-    """Notes about settings that stay as they are, repeated rollbacks, and the data and services of emptied nodes."""
+def _consequences(
+    cluster: Cluster, control: Control | None, view: View | Silence, plan: Plan, instances: Sequence[Instance]
+) -> Iterator[Note]:
+    """Notes about settings that stay as they are, repeated rollbacks, and the services of emptied nodes."""
     if isinstance(view, View):
         yield from differing_networks(cluster, view)
         yield from relabelled_networks(cluster, view)
@@ -149,8 +155,9 @@ def _consequences(cluster: Cluster, view: View | Silence, plan: Plan, instances:
     yield from note_new_containers(plan)
     yield from removed_sites(cluster, view, plan)
     nodes = describe_nodes(view.nodes, instances)
-    yield from volume_notes(cluster, view, nodes, plan)
-    yield from interruption_notes(cluster, view, nodes, plan)
+    yield from interruption_notes(
+        view, nodes, describe_plan(cluster, control or NO_CONTROL, instances, nodes, plan), plan
+    )
     yield from closed_port_notes(cluster, view, plan)
 
 
@@ -163,6 +170,7 @@ class _Listed:
     instances: Sequence[Instance]
     leaving: Mapping[str, Leaving]
     coming: Sequence[Resource]
+    view: View | None = None
 
 
 def _outdated(cluster: Cluster, provider: Provider, view: View | Silence, listed: _Listed) -> list[Outdated]:
@@ -201,6 +209,7 @@ def _with_swarm(
     options, present = changed_options(cluster, view, leader, hosts if cluster.by_hosts else ())
     return replace(
         listed,
+        view=view,
         desired=[*listed.desired, *options, *_inside_desired(cluster, view, read_logins(cluster, say), say), *wanted],
         existing=[*members, *nodes, *present, *_inside_existing(cluster, view), *reported],
     )
@@ -249,7 +258,8 @@ def refuse_unfinished_run(cluster: Cluster, control: Control | None) -> None:
 
 def unknown_kinds(cluster: Cluster, *, exists: bool) -> tuple[str, ...]:
     """The kinds of resources that cannot be compared without a manager."""
-    kinds = {"node": exists, "network": cluster.networks, "stack": cluster.stacks}
+    has_homes = cluster.is_strict and any(user["pinned"] for stack in cluster.stacks for user in stack.users)
+    kinds = {"node": exists, "network": cluster.networks, "stack": cluster.stacks, "homes": has_homes}
     return ("swarm", *(kind for kind, wanted in kinds.items() if wanted), *list_swarm_kinds(cluster))
 
 

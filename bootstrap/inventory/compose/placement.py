@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, partial
 
+from bootstrap.agent.protocol.homes import PIN_SERVICES
 from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_POOL, LABEL_ZONE
 from bootstrap.inventory.compose.merged import Merged, Service
-from bootstrap.inventory.compose.mounts import Mount
-from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.scalars import split_constraint
-from bootstrap.inventory.compose.schema import PER_NODE
+from bootstrap.inventory.compose.volumes import list_local
 from bootstrap.inventory.redaction import quoted
 from bootstrap.model.cluster import Availability, Cluster, Pool, spread
 
@@ -22,35 +20,30 @@ _POOL = f"node.labels.{LABEL_POOL}"
 _ZONE = f"node.labels.{LABEL_ZONE}"
 _DISK = f"node.labels.{LABEL_DISK}"
 _SELECTING = ("node.id", "node.ip", _HOSTNAME, "node.role", "node.labels.", "engine.labels.")
-_ON_A_DISK = frozenset({"", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs"})  # `type` of a local volume
 
 
 def check_placement(stack: Merged, cluster: Cluster) -> None:
-    advise = cache(partial(_advise, [machine for pool in cluster.groups for machine in _machines(pool, cluster.zones)]))
+    """The advice names no node, because only the running cluster knows which one has the data."""
+    find_key = cache(
+        partial(_find_key, [machine for pool in cluster.groups for machine in _machines(pool, cluster.zones)])
+    )
     for service in stack.services:
-        if (local := _find_local_mount(service, stack)) is None:
+        if not (mounts := list_local(service, stack)):
             continue
-        if advice := advise(_constraints(service)):
-            key, value = advice
+        if not cluster.is_strict and (key := find_key(_constraints(service))):
+            volume = quoted(mounts[0].source)
             what = f"service {quoted(service.name)} may start on any of several nodes"
-            what += f", but volume {quoted(local.source)} stays on the node that created it"
+            what += f", but volume {volume} stays on the node that created it"
             if key == _DISK:
-                what = f"service {quoted(service.name)} is not pinned to a disk, so it may find {quoted(local.source)} empty"
-            local.node.report("W069", what, f"add to `deploy.placement.constraints`: {key} == {value}")
+                what = f"service {quoted(service.name)} is not pinned to a disk, so it may find {volume} empty"
+            mounts[0].node.report("W069", what, PIN_SERVICES)
         _check_pinned(service, cluster)
-
-
-def _find_local_mount(service: Service, stack: Merged) -> Mount | None:
-    """A volume that stays behind when a task moves. The tasks of global services never move."""
-    volumes = {} if service.text("deploy.mode").startswith("global") else stack.declared.get("volumes", {})
-    named = [mount for mount in service.mounts if mount.type == "volume" and mount.source in volumes]
-    return next((mount for mount in named if _is_on_node(volumes[mount.source])), None)
 
 
 def uses_data_disk(service: Service, stack: Merged) -> bool:
     """Whether the service has a volume on the disk to which it is pinned."""
     is_pinned = any(rule[:2] == (_DISK, "==") for rule in _constraints(service))
-    return is_pinned and _find_local_mount(service, stack) is not None
+    return is_pinned and bool(list_local(service, stack))
 
 
 def _check_pinned(service: Service, cluster: Cluster) -> None:
@@ -64,13 +57,8 @@ def _check_pinned(service: Service, cluster: Cluster) -> None:
             fix = f"use one of {', '.join(map(str, names[:5]))}" if names else "add `data` to a pool"
             node.report("W069", f"no pool has a disk {quoted(name)}, so the service will not start", fix)
         order = service.get("deploy.update_config.order")
-        if order and order.text == "start-first":
+        if order and order.text == "start-first" and not cluster.is_strict:  # else see updates.py
             order.report("W069", "during an update, two containers would write to the same volume", "use stop-first")
-
-
-def _is_on_node(volume: Node) -> bool:
-    local = volume.text_at("driver") in {"", "local"} and volume.text_at("driver_opts", "type") in _ON_A_DISK
-    return local and not volume.invalid and volume.text_at(PER_NODE) != "true"
 
 
 def count_suited(service: Service, pool: Pool, cluster: Cluster) -> int:
@@ -111,21 +99,13 @@ def _labels(labels: Mapping[str, str]) -> Facts:
     return {f"node.labels.{key}": value for key, value in labels.items()}
 
 
-def _advise(machines: list[tuple[Facts, int]], constraints: tuple[Constraint, ...]) -> tuple[str, str] | None:
-    """Key and value of a constraint that leaves one node; None if these constraints leave at most one."""
+def _find_key(machines: list[tuple[Facts, int]], constraints: tuple[Constraint, ...]) -> str:
+    """The key of a constraint that would leave one node; "" if these constraints leave at most one."""
     possible = [(facts, count) for facts, count in machines if all(_meets(facts, *rule) for rule in constraints)]
-    disks = [facts[_DISK] for facts, _ in possible if _DISK in facts]
-    if disks:  # even with one machine: its pool may get more
+    if any(_DISK in facts for facts, _ in possible):  # even with one machine: its pool may get more
         pinned = any(key in {_DISK, _HOSTNAME} and operator == "==" for key, operator, _ in constraints)
-        return None if pinned else (_DISK, disks[0])
-    if sum(count for _, count in possible) <= 1:
-        return None
-    pools = Counter[str]()
-    for facts, count in possible:
-        pools[facts[_POOL]] += count
-    hosts = [(_HOSTNAME, facts[_HOSTNAME]) for facts, _ in possible if facts.get(_HOSTNAME)]
-    single = [(_POOL, name) for name, count in pools.items() if count == 1]
-    return next(iter(hosts + single), (_HOSTNAME, "NAME, with a node from `bootstrap status`"))
+        return "" if pinned else _DISK
+    return _HOSTNAME if sum(count for _, count in possible) > 1 else ""
 
 
 def _meets(facts: Facts, key: str, operator: str, value: str) -> bool:

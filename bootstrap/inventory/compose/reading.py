@@ -16,6 +16,7 @@ from bootstrap.inventory.compose.declarations import has_encrypted_network, name
 from bootstrap.inventory.compose.differences import check_development, check_unread_dotenv, list_relative_mounts
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
 from bootstrap.inventory.compose.environment import Environments, Value, read_values
+from bootstrap.inventory.compose.homes import check_homes
 from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.migrations import take_migrations, without_following
 from bootstrap.inventory.compose.nodes import Aborted, File, Findings, Node
@@ -27,6 +28,7 @@ from bootstrap.inventory.compose.schema import DOCUMENT
 from bootstrap.inventory.compose.syntax import parse, write
 from bootstrap.inventory.compose.updates import check_updates
 from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
+from bootstrap.inventory.compose.volumes import add_pins, list_per_node, read_users
 from bootstrap.inventory.problems import Problem
 from bootstrap.inventory.source import Unreadable, read_text
 from bootstrap.model.builds import Build
@@ -55,6 +57,7 @@ class StackReading:
         """The problems of its files. Those that depend on the nodes need the cluster."""
         if cluster:
             check_placement(without_following(self.merged, self.stack.jobs), cluster)
+            check_homes(self.merged, cluster)
             check_updates(self.merged, cluster)
             check_room(self.merged, cluster, size_of)
         return list(self.findings.problems.values())
@@ -62,12 +65,12 @@ class StackReading:
 
 def read_stack(
     name: str, files: Sequence[tuple[str, str]], env: Mapping[str, str], environ: Mapping[str, str], directory: Path,
-    *, dumped: Collection[str] = (), project: Project | None = None,
+    *, dumped: Collection[str] = (), project: Project | None = None, pins: bool = False,
 ) -> StackReading:  # fmt: skip
     """Read a stack. `files` are pairs of a path, relative to `directory`, and a text.
 
     Variables in `env` take precedence over `environ`. Of `environ`, the stack only contains what its files use.
-    `dumped` are the services of all stacks whose dumps are backed up.
+    `dumped` are the services of all stacks whose dumps are backed up. With `pins`, services run at their volumes' homes.
     """
     reader = _Reader(Substitution({**NODE_VARIABLES, **environ, **env}), Findings(compose=bool(project)))
     usual = Path(files[0][0]).parent / ".env"
@@ -95,10 +98,9 @@ def read_stack(
         derived={variable: text for text, variable in variables.derived.items()},
         beside=tuple(reader.env_files.collected), objects=tuple(reader.objects.collected.values()),
         extended=tuple(reader.extensions.texts), builds=tuple(reader.builds),
-        compose=bool(project),
-        migrations=migrations,
-        registry=project.registry if project else "",
+        compose=bool(project), migrations=migrations, registry=project.registry if project else "",
     )  # fmt: skip
+    roots = add_pins(name, roots, merged) if pins else roots
     return StackReading(_with_documents(stack, roots, merged, findings, dumped), merged, findings)
 
 
@@ -120,6 +122,8 @@ def _with_documents(
         encrypts=has_encrypted_network(merged),
         volumes=read_volumes(name, merged),
         mounts=name_mounts(name, merged),
+        users=read_users(name, merged),
+        per_node=list_per_node(name, merged),
         databases=_write_databases(name, merged, roots, dumped),
         needed=frozenset(findings.needed),
         relative_mounts=tuple(list_relative_mounts(merged)) if stack.compose else (),

@@ -10,6 +10,7 @@ from bootstrap.inventory.compose.merged import Merged, Service
 from bootstrap.inventory.compose.mounts import Mount
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.placement import count_nodes, uses_data_disk
+from bootstrap.inventory.compose.volumes import list_local
 from bootstrap.inventory.redaction import quoted
 from bootstrap.model.cluster import Cluster
 
@@ -31,21 +32,23 @@ def check_updates(stack: Merged, cluster: Cluster) -> None:
         keys = [key for key, node in orders.items() if node.text == "start-first"]
         if not keys or service.text("deploy.mode").endswith("-job") or _count_replicas(service) == 0:
             continue
-        if "update_config" in keys and uses_data_disk(service, stack):  # `check_placement` reports W069
+        if "update_config" in keys and uses_data_disk(service, stack) and not cluster.is_strict:  # that is W069
             continue
         if found := _find_harm(service, stack, cluster, _CONFIGS[keys[0]]):
             orders[keys[0]].report(*found, f"use stop-first in {' and '.join(f'`{key}`' for key in keys)}")
 
 
 def _find_harm(service: Service, stack: Merged, cluster: Cluster, change: str) -> tuple[str, str] | None:
-    """The code and the text of the warning."""
+    """The code and the text of the problem. At a home, both tasks are certain to meet, so a database is refused."""
+    homed = list_local(service, stack) if cluster.is_strict else []
     name = f"service {quoted(service.name)}"
     port = next((port for port in service.ports if port.published and not port.ingress), None)
-    if port and _fills_nodes(service, cluster):
+    if port and (homed or _fills_nodes(service, cluster)):
         cause = f"old tasks hold the host port {port.published}/{port.protocol} on every node that it can use"
         return "W171", f"{change} of {name} cannot end, because {cause}"
     if mount := _find_exclusive_mount(service, stack):
-        return "W170", f"during {change}, two containers of {name} would write to the volume at {quoted(mount.target)}"
+        code = "E190" if mount in homed and is_database(service, mount) else "W170"
+        return code, f"during {change}, two containers of {name} would write to the volume at {quoted(mount.target)}"
     return None
 
 
@@ -70,7 +73,7 @@ def _find_exclusive_mount(service: Service, stack: Merged) -> Mount | None:
     volumes = stack.declared.get("volumes", {})
     for mount in sorted(service.mounts, key=lambda mount: mount.type == "bind"):
         volume = volumes.get(mount.source)
-        if _is_written(mount, volume) and (_is_database(service, mount) or _has_one_writer(service, volume)):
+        if _is_written(mount, volume) and (is_database(service, mount) or _has_one_writer(service, volume)):
             return mount
     return None
 
@@ -87,7 +90,7 @@ def _is_written(mount: Mount, volume: Node | None) -> bool:
     return volume.text_at("driver_opts", "type") != "tmpfs" and not _PER_TASK.search(volume.text_at("name"))
 
 
-def _is_database(service: Service, mount: Mount) -> bool:
+def is_database(service: Service, mount: Mount) -> bool:
     return f"{mount.target}/".startswith(_DATABASE_FOLDERS) or bool(_DATABASE_IMAGE.fullmatch(service.text("image")))
 
 

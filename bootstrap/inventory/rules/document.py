@@ -27,12 +27,12 @@ def check_version(root: Map, report: Report) -> bool:
     if entry is None:
         report.add(Finding("E011", ("version",), "'version' is missing", f"start with `version: {VERSION}`"))
         return False
-    if not isinstance(value, int) or isinstance(value, bool) or value == VERSION:
+    if not isinstance(value, int) or isinstance(value, bool) or 1 <= value <= VERSION:
         return False
     newer = value > VERSION
     hint = "install a newer bootstrap" if newer else f"write `version: {VERSION}`"
     report.add(
-        Finding("E011", ("version",), f"unknown version {quoted(value)}, this bootstrap supports {VERSION}", hint)
+        Finding("E011", ("version",), f"unknown version {quoted(value)}, this bootstrap supports 1 and {VERSION}", hint)
     )
     report.drop([("version",)])
     return newer

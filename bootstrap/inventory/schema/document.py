@@ -141,7 +141,7 @@ class AlertsBlock(Block):
         return {**value, "to": [value["to"]]} if isinstance(value.get("to"), dict | str) else value
 
 
-VERSION = 1
+VERSION = 2  # the newest
 _STACK_PATH = ShortForms({"type": "string"})
 
 
@@ -149,7 +149,10 @@ class Inventory(Layer):
     """An inventory file of `bootstrap`: one file describes one Docker Swarm."""
 
     # The four required keys are optional here because `rules.document` reports a missing one with a better hint.
-    version: Literal[1] | None = field(default=None, description="Version of the inventory format: 1.")
+    version: Literal[1, 2] | None = field(
+        default=None,
+        description="Version of the inventory format. 2 protects data; 1 has the same keys, but only warns.",
+    )
     cluster: ClusterName | None = field(
         default=None, description="Name of the cluster. It is part of the names of all resources."
     )

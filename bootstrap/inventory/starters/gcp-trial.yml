@@ -4,7 +4,7 @@
 #   bootstrap up FILE       create or update the cluster
 #   bootstrap status FILE   show the nodes and any problems
 #   bootstrap down FILE     delete the cluster
-version: 1
+version: 2
 cluster: trial
 provider: gcp
 

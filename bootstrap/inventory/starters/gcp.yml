@@ -2,7 +2,7 @@
 # A Docker Swarm on GCP, with three managers in three zones and an autoscaled worker pool.
 #   bootstrap plan FILE   show what would be created
 #   bootstrap up FILE     create or update the cluster
-version: 1
+version: 2
 cluster: prod
 provider: gcp
 

@@ -3,7 +3,7 @@
 #   bootstrap doctor FILE   check the hosts
 #   bootstrap up FILE       create or update the cluster
 #   bootstrap status FILE   show the nodes and any problems
-version: 1
+version: 2
 cluster: lab
 provider: ssh
 

@@ -48,6 +48,7 @@ ln "$1/.$$" "$1/$2" 2>/dev/null; code=$?; rm -f "$1/.$$"; [ "$code" = 0 ] || exi
 """
 EXIT_STALE = 17
 # The agents are already removed from the hosts, so docker's own client removes their labels and configs.
+# The labels of homes stay, because services are pinned to them.
 REMOVE_LABELS = """\
 nodes=$(docker node ls --quiet) || exit 1
 for node in $nodes; do
@@ -55,7 +56,7 @@ for node in $nodes; do
   set --
   for key in $(docker node inspect --format '{{range $key, $value := .Spec.Labels}}{{$key}} {{end}}' "$node"); do
     case " $ours " in *" $key "*) set -- "$@" --label-rm "$key" ;; esac
-    case $key in bootstrap.*) set -- "$@" --label-rm "$key" ;; esac
+    case $key in bootstrap.home.*) ;; bootstrap.*) set -- "$@" --label-rm "$key" ;; esac
   done
   [ $# = 0 ] || docker node update "$@" "$node" >/dev/null || exit 1
 done

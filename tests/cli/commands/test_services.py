@@ -227,7 +227,7 @@ def test_the_wait_for_a_manager_that_is_off_is_announced(cluster, verb):
 
 
 def test_a_drain_works_if_the_volumes_cannot_be_read(cluster):
-    cluster.world.refuse = "volumes"
+    cluster.world.refuse = "mounted"
 
     assert "it is unknown whether services have data" in cluster.run("drain", "prod-web-1").stderr
 

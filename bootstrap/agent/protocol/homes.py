@@ -1,0 +1,129 @@
+"""Volumes, their services, and the pins that keep these services at the volumes' homes.
+
+A pin is a constraint that names a volume, but no node. The leader puts the matching label on the volume's home. So a
+rollback of a service cannot bring back a former home.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import TypedDict
+
+from .control import Control, Home
+from .names import LABEL_DISK, LABEL_HOME
+
+# The kinds of mounts that have data.
+LOCAL = "local"  # a volume in the engine's folder, and so on the data disk if the node has one
+DEVICE = "device"  # a volume for another folder or file system of the node
+REMOTE = "remote"  # a volume on a file server, or of a plugin
+FOLDER = "folder"  # a writable bind mount
+ON_NODE = (LOCAL, DEVICE)
+
+# The states of a volume on one node. The last two have a file of their name in the volume: see `name_mark`.
+EMPTY = "empty"
+FILLED = "filled"
+RETIRED = "retired"  # its data was moved to another node
+INCOMPLETE = "incomplete"  # a move or a restore has begun to fill it
+
+PIN_SERVICES = "write `version: 2` in the inventory, so that `up` pins services to the node that has their volume"
+
+_ON_A_DISK = ("", "none", "bind", "btrfs", "ext2", "ext3", "ext4", "xfs", "zfs")  # `type` of a local volume
+_OF_THE_SYSTEM = ("/dev/", "/etc/", "/proc/", "/run/", "/sys/", "/tmp/", "/var/lib/docker/", "/var/log/", "/var/run/")  # noqa: S108
+_PIN = f"node.labels.{LABEL_HOME}"
+
+
+class User(TypedDict):
+    """A service with data, as it is deployed or as its files describe it."""
+
+    name: str
+    stack: str
+    mounts: dict[str, str]  # the kind of each volume and folder
+    written: list[str]  # those that it can change
+    pinned: list[str]  # the volumes at whose home it runs; in files of version 1, at which it would run
+    constraints: list[str]  # without its pins
+    is_global: bool
+    is_stopped: bool  # by a backup, a restore or a move
+
+
+class Use(TypedDict):
+    """The tasks of one service that have mounted a volume or a folder on one node, as far as swarm remembers them."""
+
+    service: str
+    source: str
+    node: str
+    is_live: bool  # one of them has not ended
+    started: str  # when the newest one with a container was created, or empty
+
+
+class Mounted(TypedDict):
+    """The data of all services."""
+
+    users: list[User]
+    uses: list[Use]
+    facts: dict[str, dict[str, str]]  # by node ID: what constraints compare
+
+
+class Copy(TypedDict):
+    """A volume on one node."""
+
+    kind: str
+    state: str
+    created: int  # seconds since 1970
+    is_held: bool  # a container outside the swarm can write to it now
+
+
+def classify_volume(driver: str, options: Mapping[str, str]) -> str:
+    """The kind of a volume; "" if it is in memory."""
+    if driver not in ("", "local") or options.get("type", "") not in (*_ON_A_DISK, "tmpfs"):
+        return REMOTE
+    if options.get("type") == "tmpfs":
+        return ""
+    return DEVICE if options.get("device") else LOCAL
+
+
+def classify_folder(path: str, *, read_only: bool) -> str:
+    """FOLDER if a bind mount can have a service's data, else ""."""
+    return "" if read_only or path == "/" or f"{path}/".startswith(_OF_THE_SYSTEM) else FOLDER
+
+
+def name_mark(state: str) -> str:
+    return f".bootstrap-{state}"
+
+
+def format_pin(volume: str) -> str:
+    return f"{_PIN}{volume} == true"
+
+
+def list_pinned(constraints: Iterable[str]) -> list[str]:
+    """The volumes that these constraints pin a service to."""
+    return [rule[len(_PIN) :].partition("=")[0].strip() for rule in constraints if rule.startswith(_PIN)]
+
+
+def drop_pins(constraints: Iterable[str]) -> list[str]:
+    return [rule for rule in constraints if not rule.startswith(_PIN)]
+
+
+def list_labelled(labels: Iterable[str]) -> set[str]:
+    """The volumes whose services a node with these labels accepts."""
+    return {key[len(LABEL_HOME) :] for key in labels if key.startswith(LABEL_HOME)}
+
+
+def has_disk(control: Control, home: Home) -> bool:
+    """Whether the home is a disk that the cluster still uses. One from a snapshot continues it, but an empty one does not."""
+    entry = control["disks"].get(home["name"], {})
+    return home["is_disk"] and bool(entry.get("id") == home["id"] or entry.get("source"))
+
+
+def is_home(control: Control, home: Home, node_id: str, labels: Mapping[str, str]) -> bool:
+    if home["is_disk"]:
+        return labels.get(LABEL_DISK) == home["name"] and has_disk(control, home)
+    return home["node"] == node_id
+
+
+def list_housed(control: Control, node_id: str, labels: Mapping[str, str]) -> set[str]:
+    """The volumes whose home is this node."""
+    return {volume for volume, home in control["homes"].items() if is_home(control, home, node_id, labels)}
+
+
+def describe_home(home: Home) -> str:
+    return f"disk {home['name']}" if home["is_disk"] else home["name"]

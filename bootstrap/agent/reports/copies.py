@@ -1,0 +1,60 @@
+"""The named volumes of this node, and what they contain."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol import homes
+from bootstrap.agent.protocol.homes import Copy
+from bootstrap.agent.protocol.names import TASK_LABEL
+
+ANONYMOUS = re.compile("[0-9a-f]{64}")  # the name of an anonymous volume
+_MAX_REPORTED = 200  # volumes; `up` asks the node about the others
+
+
+def list_copies(context: Context) -> dict[str, dict[str, Copy]]:
+    """Returns {"volumes": by name}."""
+    containers = context.engine.request("GET", "/containers/json") or ()
+    outside = (container for container in containers if TASK_LABEL not in (container.get("Labels") or {}))
+    held = {mount.get("Name") for container in outside for mount in container.get("Mounts") or () if mount.get("RW")}
+    return {"volumes": {raw["Name"]: _describe(context, raw, held) for raw in _list_named(context)}}
+
+
+def date_volumes(context: Context) -> dict[str, int]:
+    """When the volumes were created. Their folders are not read, since a hanging mount would stop the reports."""
+    return {raw["Name"]: _read_creation(raw) for raw in _list_named(context)[:_MAX_REPORTED]}
+
+
+def _list_named(context: Context) -> list[dict[str, Any]]:
+    volumes = context.engine.request("GET", "/volumes").get("Volumes") or ()
+    return [raw for raw in volumes if not ANONYMOUS.fullmatch(raw["Name"])]
+
+
+def _read_creation(raw: dict[str, Any]) -> int:
+    return int(parse_time(raw["CreatedAt"])) if raw.get("CreatedAt") else 0
+
+
+def _describe(context: Context, raw: dict[str, Any], held: Collection[str]) -> Copy:
+    options = raw.get("Options") or {}
+    kind = homes.classify_volume(raw["Driver"], options)
+    folder = options.get("device") or raw.get("Mountpoint") or ""
+    state = _read_state(context.paths.at(folder)) if kind in homes.ON_NODE else homes.FILLED
+    return {"kind": kind, "state": state, "created": _read_creation(raw), "is_held": raw["Name"] in held}
+
+
+def _read_state(folder: str) -> str:
+    for state in (homes.RETIRED, homes.INCOMPLETE):
+        if os.path.lexists(os.path.join(folder, homes.name_mark(state))):
+            return state
+    try:
+        with os.scandir(folder) as entries:
+            return homes.FILLED if any(entry.name != "lost+found" for entry in entries) else homes.EMPTY
+    except FileNotFoundError:
+        return homes.EMPTY
+    except OSError:  # such as a block device, which only a container mounts
+        return homes.FILLED

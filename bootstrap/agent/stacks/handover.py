@@ -1,0 +1,76 @@
+"""Let the former services of a volume end before a new one mounts it. Two database servers would destroy its files."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.protocol.requests import Deployment
+from bootstrap.agent.reports.inbox import read_from_resident
+from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.services import Service, find_service, list_services
+from bootstrap.agent.swarm.tasks import Task, query_tasks
+
+from . import record
+from .mounts import list_written
+
+_STOP_TIMEOUT = 300.0  # seconds
+
+
+def free_volumes(context: Context, wanted: Deployment) -> None:
+    """Remove the services whose volumes this deployment gives to others, and wait for their containers.
+
+    One that only loses the volume is created again by the deployment of its stack.
+    """
+    written = wanted.get("written")
+    if not written:
+        return
+    services = list_services(context.engine)
+    present = {service.name: list_written(service.template) for service in services}
+    taken = {source for name in written for source in written[name] if source not in present.get(name, ())}
+    if not taken:
+        return
+    tasks = [task for task in _list_live(context) if taken & list_written(task.template)]
+    former = {name for source in taken for name in wanted.get("former", {}).get(source, ())}
+    for service in (service for service in services if service.name in former):
+        _remove(context, service, taken)
+    _await_end(context, taken, tasks)
+
+
+def _remove(context: Context, service: Service, taken: set[str]) -> None:
+    with record.locked(context, service.stack):  # its stack may be deployed at this moment
+        latest = find_service(context.engine, service.id)
+        if latest and taken & list_written(latest.template):
+            context.engine.delete("services", service.id)
+            log(f"service {service.name} is removed, because another one gets its volume")
+
+
+def _list_live(context: Context) -> list[Task]:
+    """A node that is down cannot confirm the end of its tasks, so they do not count."""
+    up = {node.id for node in nodes.read(context.engine) if node.state != "down"}
+    tasks = query_tasks(context.engine, "{}")
+    return [task for task in tasks if task.node_id in up and not (task.has_ended or task.is_withdrawn)]
+
+
+def _await_end(context: Context, taken: set[str], earlier: Collection[Task]) -> None:
+    """An election deletes the tasks of a removed service, so the nodes' reports are searched for the `earlier` ones."""
+    end = context.clock.now() + _STOP_TIMEOUT
+    kept = {service.id: list_written(service.template) for service in list_services(context.engine)}
+
+    def list_lost(task: Task) -> set[str]:
+        return (taken & list_written(task.template)) - kept.get(task.service_id, set())
+
+    ending = [task for task in (*earlier, *_list_live(context)) if list_lost(task)]
+    while ending := _keep_running(context, ending):
+        if context.clock.now() >= end:
+            what = f"a container of a former service still writes to {min(list_lost(ending[0]))}"
+            raise AgentError(what, fix="run the same command again when it has stopped", code="not_stopped")
+        context.clock.sleep(0.5)
+
+
+def _keep_running(context: Context, tasks: Collection[Task]) -> list[Task]:
+    running = {task.id for task in _list_live(context)} if tasks else set()
+    for node in {task.node_id for task in tasks}:
+        running.update((read_from_resident(context, "reported-tasks", node) or {}).get("services", ()))
+    return [task for task in tasks if task.id in running]

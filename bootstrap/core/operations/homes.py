@@ -1,0 +1,58 @@
+"""For commands that take machines out of service: ask the guard for data first, and give lost volumes a home afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from bootstrap.agent.data_guard import Fate, Step
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.core.data.losses import judge_step
+from bootstrap.core.data.steps import describe_shrinking
+from bootstrap.core.data.survey import DataSurvey
+from bootstrap.core.events import Event, Note
+from bootstrap.core.health.interruptions import interruption_notes
+from bootstrap.core.plan.homes import needs_homes, plan_rehoming
+from bootstrap.core.session import Session
+from bootstrap.errors import require_possible
+from bootstrap.model.cluster import Pool
+from bootstrap.model.resource import Plan
+from bootstrap.swarm.homes import ask_copies
+
+
+def guard_machines(session: Session, instances: Iterable[str], fate: Fate) -> list[str]:
+    """A line for each of these machines on which services have data. BootstrapError if the guard refuses this fate."""
+    step = Step(dict.fromkeys(instances, fate))
+    return _guard(session.survey_data(), step) if step.machines else []
+
+
+def guard_shrinking(session: Session, pool: Pool, size: int) -> list[str]:
+    """The same, and the interrupted services, for the machines that a pool loses with this size."""
+    control = session.provider.control() or NO_CONTROL
+    step = describe_shrinking(session.cluster, control, session.provider.instances(), pool, size)
+    if not step.machines or not control["swarm_id"]:
+        return []
+    survey = session.survey_data()
+    notes = interruption_notes(survey.view, survey.nodes, step, Plan(session.cluster.name)) if survey.view else ()
+    return [*_guard(survey, step), *(f"{note.node}: {note.message}" for note in notes)]
+
+
+def _guard(survey: DataSurvey, step: Step) -> list[str]:
+    verdict = judge_step(survey, step)
+    require_possible(verdict.refusals)
+    return [f"{note.node}: {note.message}" for note in verdict.notes]
+
+
+def rehome(session: Session) -> Iterator[Event]:
+    """Choose homes for the volumes that were given up, and confirm those of hosts that have joined again."""
+    if (session.provider.control() or NO_CONTROL)["homes"] and needs_homes(survey := session.survey_data()):
+        plan = plan_rehoming(survey)
+        yield from (Note(f"warning: {refusal}; {refusal.fix}") for refusal in plan.refusals)
+        yield from session.apply(plan)
+
+
+def read_volume_states(session: Session) -> dict[str, dict[str, str]] | None:
+    """For a recovery: see agent/recovery/homes.py. None unless the swarm itself stores the homes."""
+    if not session.cluster.by_hosts:
+        return None
+    found = ask_copies(session.provider, session.provider.instances())
+    return {instance: {name: copy["state"] for name, copy in copies.items()} for instance, copies in found.items()}

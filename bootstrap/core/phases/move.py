@@ -1,0 +1,128 @@
+"""The phases of `move`. The leader does the work, so it continues if this process ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.backups import MOVE, READ, Request
+from bootstrap.core.data.relocation import find_group, plan_move
+from bootstrap.core.events import Event, Note, Waiting
+from bootstrap.core.lookup import find_node, refuse_unknown
+from bootstrap.core.operations import data
+from bootstrap.core.phases.console import Console
+from bootstrap.core.plan.planning import diff
+from bootstrap.core.session import Session
+from bootstrap.core.wait.ready import POLL_INTERVAL
+from bootstrap.errors import BootstrapError, UsageError, require_possible
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Plan
+from bootstrap.swarm.backups import plan_backups
+from bootstrap.swarm.moves import await_tasks
+
+
+class Moved(NamedTuple):
+    """The result, with hostnames. `former` is None if the volumes were on the node already."""
+
+    services: list[str]
+    volumes: list[str]
+    node: str
+    former: str | None
+
+
+def move_service(session: Session, console: Console, service: str, word: str, *, delete_anonymous: bool) -> Moved:
+    """Move the volumes of a service, and of those that share them, to the node that `word` names."""
+    _require_repository(session.cluster, service)
+    refuse_unknown(session, word)
+    with session.locked(f"move {service} {word}", console.lock_timeout, word):
+        console.start_progress()
+        console.follow(_await_earlier(session))
+        node = find_node(session, word)
+        survey = session.survey_data()
+        group = find_group(survey, service)
+        source = survey.find_home(min(group.volumes))
+        relocation = plan_move(survey, group, node)
+        moved = Moved(
+            group.names, list(group.volumes), node["hostname"], source["hostname"] if source and relocation else None
+        )
+        if relocation:
+            preparation = _plan_repository(session)
+            console.explain(_describe(moved, preparation))
+            console.confirm("move them?")
+            console.follow(session.apply(preparation), finish=True)
+            console.follow(
+                _move(
+                    session, Request(kind=MOVE, name=service, relocation=relocation, delete_anonymous=delete_anonymous)
+                )
+            )
+        console.follow(_await_services(session, moved))
+    return moved
+
+
+def _require_repository(cluster: Cluster, service: str) -> None:
+    what = "`move` copies volumes through the repository of the backups"
+    if cluster.data_backups is None:
+        users = (user for stack in cluster.stacks for user in stack.users if user["name"] == service)
+        volume = next((volume for user in users for volume in user["pinned"]), "VOLUME")
+        keys = f"to: s3:https://HOST/BUCKET, password: {{env: BACKUP_PASSWORD}}, data: {{{volume}: {{every: off}}}}"
+        fix = f"add `backup: {{{keys}}}` with the store's keys in its `env`, then run the same command again"
+        raise UsageError(f"{what}, but `backup.to` is not set", where=cluster.file, fix=fix)
+    if cluster.data_backups.access == READ:
+        fix = "give the cluster its own `backup.to`, and leave out `backup.access: read`"
+        raise UsageError(f"{what}, to which this cluster may not write", where=cluster.file, fix=fix)
+
+
+def _await_earlier(session: Session) -> Iterator[Event]:
+    """Wait for the move of an interrupted command. If it fails, this one tries again."""
+    view = session.ask()
+    for service, run in view.swarm["backups"]["moving"].items() if view.swarm["backups"] else ():
+        yield Note(f"{service}: waiting for the move that an earlier command has begun")
+        yield from data.await_run(session, view.current_agent, service, run)
+
+
+def _plan_repository(session: Session) -> Plan:
+    """The first settings of `backup`. `up` cannot apply them while it refuses the change that this move prepares."""
+    view = session.ask()
+    data.require_same_agents(session.cluster, view)
+    if view.swarm["backups"]:
+        return Plan(session.cluster.name)
+    planned = plan_backups(session.cluster, view, session.say, is_new=False)
+    require_possible(planned.refusals)
+    return diff(session.cluster.name, planned.desired, planned.existing)
+
+
+def _describe(moved: Moved, preparation: Plan) -> str:
+    return "\n".join([
+        *["the inventory's settings of `backup` are applied first"] * bool(preparation),
+        f"these volumes move from {moved.former} to {moved.node}: {', '.join(moved.volumes)}",
+        f"these services are stopped meanwhile: {', '.join(moved.services)}",
+    ])  # fmt: skip
+
+
+def _move(session: Session, request: Request) -> Iterator[Event]:
+    agent = data.ask_manager(session).agent
+    run = agent.call(verbs.REQUEST_RUN, document=request)["run"]
+    result = yield from data.await_run(session, agent, request["name"], run)
+    if result["error"]:
+        what = f"the move has failed, and the services keep their home: {result['error']}"
+        fix = result["fix"] or "correct the cause, then run the same command again"
+        raise BootstrapError(what, where=f"service {request['name']}", fix=fix, code="move_failed")
+
+
+def _await_services(session: Session, moved: Moved) -> Iterator[Event]:
+    """Raise BootstrapError unless the leader has started the services, and their tasks run."""
+    timeout = float(max(pool.timeouts.healthy for pool in session.cluster.groups))
+    end = session.clock.now() + timeout
+    while (stopped := _list_stopped(session, moved)) and session.clock.now() < end:
+        yield Waiting()
+        session.clock.sleep(POLL_INTERVAL)
+    late = [service["name"] for service in await_tasks(session.ask(), timeout) if service["name"] in moved.services]
+    if stopped or late:
+        what = f"the volumes are on {moved.node}, but these services do not run: {', '.join(stopped or late)}"
+        raise BootstrapError(what, fix="`bootstrap status FILE --services` shows the cause", code="tasks_lost")
+
+
+def _list_stopped(session: Session, moved: Moved) -> list[str]:
+    users = session.survey_data().mounted["users"]
+    return [user["name"] for user in users if user["is_stopped"] and user["name"] in moved.services]

@@ -1,0 +1,74 @@
+"""With version 2, finds services that cannot have a home."""
+
+from __future__ import annotations
+
+import re
+
+from bootstrap.agent.protocol.homes import DEVICE
+from bootstrap.inventory.compose.autoscale import find_limits
+from bootstrap.inventory.compose.declarations import name_in_swarm
+from bootstrap.inventory.compose.merged import Merged, Service
+from bootstrap.inventory.compose.mounts import Mount
+from bootstrap.inventory.compose.schema import PER_NODE
+from bootstrap.inventory.compose.updates import is_database
+from bootstrap.inventory.compose.volumes import classify, find_volume, list_local
+from bootstrap.inventory.redaction import quoted
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.data_pools import advise_disk
+
+_NAME = re.compile(r"[a-zA-Z0-9_.-]+")  # what the key of a constraint can contain
+_FREE = f"add `{PER_NODE}: true` to the volume if each node may have its own copy"
+
+
+def check_homes(stack: Merged, cluster: Cluster) -> None:
+    for service in stack.services if cluster.is_strict else ():
+        if mounts := list_local(service, stack):
+            for mount in mounts:
+                _check_name(mount, stack)
+            _check_replicas(service, mounts)
+            _check_disk(service, mounts, stack, cluster)
+
+
+def _check_name(mount: Mount, stack: Merged) -> None:
+    volume = find_volume(mount, stack)
+    if volume and not _NAME.fullmatch(name_in_swarm("stack", mount.source, volume)):
+        what = f"volume {quoted(mount.source)} has no fixed name, so it cannot have a home"
+        (volume.get("name") or volume).refuse(
+            "E190", what, f"write one service and volume for each replica, or {_FREE}"
+        )
+
+
+def _check_replicas(service: Service, mounts: list[Mount]) -> None:
+    node = service.get("deploy.replicas")
+    limits = find_limits(service)
+    count = limits.max if limits else int(node.text) if node and node.text.isdecimal() else 1
+    if (
+        count > 1
+        and not service.text("deploy.mode").endswith("-job")
+        and (why := _find_conflict(service, mounts, count))
+    ):
+        what = f"all replicas of {quoted(service.name)} must run on the node of volume {quoted(mounts[0].source)}, but {why}"
+        hint = f"use one replica or `mode: global`, put the volume on a file server, or {_FREE}"
+        (node or mounts[0].node).refuse("E190", what, hint)
+
+
+def _find_conflict(service: Service, mounts: list[Mount], count: int) -> str:
+    """Why this many replicas cannot share a node, or ""."""
+    limit = service.text("deploy.placement.max_replicas_per_node")
+    if port := next((port for port in service.ports if port.published and not port.ingress), None):
+        return f"only one can have the host port {port.published}"
+    if limit.isdecimal() and 0 < int(limit) < count:
+        return f"`max_replicas_per_node` is {limit}"
+    if any(is_database(service, mount) and not mount.read_only for mount in mounts):
+        return "several database servers would damage its files"
+    return ""
+
+
+def _check_disk(service: Service, mounts: list[Mount], stack: Merged, cluster: Cluster) -> None:
+    """Only a warning, because the data may be on a boot disk already, which only `up` can see."""
+    device = next((mount for mount in mounts if classify(mount, stack) == DEVICE), None)
+    rules = [node.text for node in service.items("deploy.placement.constraints")]
+    if advice := advise_disk(cluster, rules, has_device=device is not None):
+        mount = device or mounts[0]
+        what = f"volume {quoted(mount.source)} would be deleted with its machine, so `up` does not create it without a data disk"
+        mount.node.report("W069", what, advice)
