@@ -18,6 +18,7 @@ from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory.compose.dotenv import parse_dotenv
 from bootstrap.inventory.providers import NAMES, provider_named
 from bootstrap.inventory.source import Unreadable
+from bootstrap.inventory.starters.data_pool import add_data_pool, needs_home
 from bootstrap.inventory.starters.user_settings import UserSetting
 from bootstrap.inventory.values import parse_scalar, yaml_1_1_type
 
@@ -34,7 +35,7 @@ COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-co
 @option(
     "--trial",
     is_flag=True,
-    help="Fit a new account on aws or gcp: one manager, and a pool of zero to one small machine.",
+    help="Fit a new account on aws or gcp: one manager, and at most one small worker.",
 )
 @click.pass_obj
 def command(run: Run, file: Path, provider: str, trial: bool) -> None:
@@ -42,13 +43,16 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
 
     The file is valid as written, and its comments show further settings. The cluster is named after the file: `prod.yml`
     describes the cluster `prod`. An existing file is never overwritten. A compose file in its folder becomes a stack,
-    for which `validate` may ask for a `registry`.
+    for which `validate` may ask for a `registry`. On a cloud, its volumes get a pool with a data disk.
 
     The region and the project come from your settings for `aws` or `gcloud`. Nothing is contacted.
     """
     if str(file) == "-":
         raise UsageError("cannot write the inventory to stdout", where="-", fix="give a file name, such as prod.yml")
-    text, compose = _named(inventory.starter(provider, trial=trial), file.stem), _find_compose_file(file.parent)
+    compose = _find_compose_file(file.parent)
+    text = _named(inventory.starter(provider, trial=trial), file.stem)
+    has_disk = compose is not None and _needs_disk(provider, compose)
+    text = add_data_pool(text, trial=trial) if has_disk else text
     text = _add_stack(text, compose) if compose else text
     settings = list(provider_named(provider).read_user_settings(os.environ))
     for setting in settings:
@@ -64,12 +68,18 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     for setting in settings:
         _report_source(run, f"{provider}.{setting.key}", setting)
     wrote = f"wrote {file}" + (f" with a stack for {compose.name}" if compose else "")
+    wrote += " and a data disk for its volumes" if has_disk else ""
     text = f"{wrote}; check its settings; next: bootstrap up {shlex.quote(str(file))}"
     run.emit({"file": str(file), "provider": provider}, text)
 
 
 def _find_compose_file(folder: Path) -> Path | None:
     return next((folder / name for name in COMPOSE_FILES if os.path.isfile(folder / name)), None)  # noqa: PTH113 - Path.is_file can fail
+
+
+def _needs_disk(provider: str, compose: Path) -> bool:
+    on_cloud = provider_named(provider).machine_type is not None
+    return on_cloud and needs_home(_name_project(compose), compose, os.environ)
 
 
 def _name_project(compose: Path) -> str:

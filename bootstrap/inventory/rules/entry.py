@@ -24,14 +24,23 @@ def check_entry(draft: Draft) -> Iterator[Finding]:
             what = f"provider '{provider.name}' cannot create a load balancer"
             yield Finding("E138", ("https", "load_balancer"), what, "remove it, and point DNS to the entry nodes")
     elif block.pool == MANAGERS:
-        what = f"the internet cannot reach the managers: on {provider.name}, they are always private"
-        yield Finding("E137", ("https", "pool"), what, "use a pool, such as edge: {count: 2, public: true}")
+        yield _refuse_managers(draft, provider)
     elif pool is not None:
         if not (block.load_balancer or pool.target_groups or provider.is_public(pool, draft.settings)):
             what = f"the internet cannot reach pool '{block.pool}': its machines have only private addresses"
             hint = f"set https.load_balancer: true, or pools.{block.pool}.public: true"
             yield Finding("E137", ("https", "pool"), what, hint)
         yield from _check_sources(block.pool, pool)
+
+
+def _refuse_managers(draft: Draft, provider: InventoryProvider) -> Finding:
+    """The hint prefers a pool that exists, because a new account's quota may allow no further machine."""
+    managers = draft.file.managers
+    has_address = managers is not None and provider.is_public(managers, draft.settings)
+    cause = "their web ports are never opened" if has_address else "they are always private"
+    what = f"the internet cannot reach the managers: on {provider.name}, {cause}"
+    example = next((f"`pool: {name}`" for name in draft.file.pools or {}), "edge: {count: 2, public: true}")
+    return Finding("E137", ("https", "pool"), what, f"use a pool, such as {example}")
 
 
 def _check_autoscale(name: str, pool: PoolBlock, provider: InventoryProvider) -> Iterator[Finding]:

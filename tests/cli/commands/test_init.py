@@ -6,6 +6,8 @@ import pytest
 
 from bootstrap import inventory
 
+DATABASE = "name: shop\nservices: {db: {image: postgres:17, volumes: [rows:/data]}}\nvolumes: {rows: {}}\n"
+HTTPS = "https: {pool: %s, sites: {www.example.com: {redirect: example.com}}}\n"
 AWS_FILES = {
     ".aws/config": "[default]\nregion = us-east-2\n[profile work]\nregion=eu-north-1\ns3 =\n  max_queue_size = 9\n"
     '[profile "a b"]\nregion = ap-south-1\n[sso-session work]\nregion = sa-east-1\n[bare]\nregion = us-west-2\n',
@@ -44,6 +46,58 @@ def test_the_trial_has_one_manager_with_tasks_and_a_pool_that_grows_from_zero(in
     assert (cluster.name, cluster.managers.size.desired, cluster.managers.availability) == ("new", 1, "active")
     assert (pool.size.minimum, pool.size.desired, pool.size.maximum, pool.follows_tasks) == (0, 0, 1, True)
     assert [problem.code for problem in inventory.read(tmp_path / "new.yml").problems] == ["W031"]
+
+
+def list_problems(file, added=""):
+    file.write_text(file.read_text() + added)
+    return {problem.code: problem for problem in inventory.read(file).problems}
+
+
+@pytest.mark.parametrize("provider", ["aws", "gcp"])
+def test_the_only_worker_of_a_trial_with_volumes_has_a_disk_and_can_serve_https(init, tmp_path, provider):
+    cluster, _ = init(provider, "--trial", files={"compose.yml": DATABASE})
+
+    (pool,) = cluster.pools
+    assert (list(pool.disks), pool.size.maximum, pool.machines) == (["data-1"], 1, cluster.managers.machines)
+    assert list(list_problems(tmp_path / "new.yml", HTTPS % "data")) == ["W031"]
+
+
+@pytest.mark.parametrize("provider", ["aws", "gcp"])
+def test_a_production_cluster_gets_a_further_pool_for_volumes(init, tmp_path, provider):
+    cluster, _ = init(provider, files={"compose.yml": DATABASE})
+
+    assert {pool.name: len(pool.disks) for pool in cluster.pools} == {"web": 0, "data": 1}
+    assert list_problems(tmp_path / "new.yml") == {}
+
+
+@pytest.mark.parametrize(("provider", "compose", "has_disk"), [
+    ("local", DATABASE, False),
+    ("ssh", DATABASE, False),
+    ("aws", DATABASE.replace("rows: {}", "rows: {x-per-node: true}"), False),
+    ("aws", DATABASE.replace("rows: {}", "rows: {driver_opts: {type: nfs, device: ':/'}}"), False),
+    ("aws", DATABASE.replace("rows:/", "/srv:/"), False),
+    ("aws", DATABASE.replace("db: {", "db: {deploy: {mode: global}, "), False),
+    ("aws", DATABASE.replace("db: {", "db: {env_file: missing.env, build: ., unknown: 1, "), True),
+    ("aws", DATABASE.replace("postgres:17", "'${UNSET:?}'"), True),
+    *(("aws", broken, False) for broken in ("", "[", "- 1", "services: 1", "services: {db: {volumes: 1}}", "\0\xff")),
+])  # fmt: skip
+def test_only_a_volume_that_needs_a_home_on_a_cloud_gets_a_disk(invoke, tmp_path, provider, compose, has_disk):
+    (tmp_path / "compose.yml").write_text(compose, encoding="latin-1")
+
+    result = invoke("init", "--provider", provider, tmp_path / "new.yml")
+
+    assert result.exit_code == 0, result.stderr
+    assert ("data: 20GiB" in (tmp_path / "new.yml").read_text()) == has_disk
+    assert ("a data disk" in result.stdout) == has_disk
+
+
+def test_https_on_the_manager_of_a_trial_is_refused_in_favour_of_its_worker(init, tmp_path):
+    init("aws", "--trial", files={"compose.yml": DATABASE})
+
+    problem = list_problems(tmp_path / "new.yml", HTTPS % "managers")["E137"]
+
+    assert problem.what.endswith("their web ports are never opened")
+    assert problem.hint == "use a pool, such as `pool: data`"
 
 
 @pytest.mark.parametrize("options", [(), ("--provider", "local"), ("--provider", "ssh")])

@@ -1,0 +1,40 @@
+"""The pool with a data disk that a cloud's starter gets for the volumes of a compose file."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from bootstrap.inventory.compose.reading import Project, read_stack
+from bootstrap.inventory.source import Unreadable, read_text
+
+_POOLS = re.compile(r"(?m)^pools:\n(?: .*\n)+")
+_MACHINE = re.compile(r"(?m)^  machine: (\S+)")
+_DATA_POOL = """\
+  data:
+    count: 1
+    machine: {machine}
+    data: 20GiB               # a disk for the stack's volumes; it outlives its machine, and `down`
+"""
+_ENTRY = """\
+    public: true              # so that it can serve your sites; only `https` opens its ports
+
+# https: {pool: data, sites: {www.example.com: "STACK_SERVICE:8080"}}
+"""
+
+
+def needs_home(stack: str, compose: Path, environ: Mapping[str, str]) -> bool:
+    """Whether one of its volumes needs a home. False if it cannot be read, which `validate` reports."""
+    try:
+        text, _ = read_text(compose)
+    except Unreadable:
+        return False
+    reading = read_stack(stack, [(compose.name, text)], {}, environ, compose.parent, project=Project())
+    return any(user["pinned"] for user in reading.stack.users)
+
+
+def add_data_pool(starter: str, *, trial: bool) -> str:
+    """It gets the managers' machine type. In a trial it is the only pool, since a new account may fit only one worker."""
+    pool = _DATA_POOL.format(machine=_MACHINE.findall(starter)[0])
+    return _POOLS.sub(lambda found: f"pools:\n{pool}{_ENTRY}" if trial else found[0] + pool, starter)
