@@ -26,6 +26,7 @@ CLAIMED = {
     "test: aws",
     "test: gcp",
     "test: production",
+    "test: site",
     "test: ssh",
     "test: roll",
     "test: recover",

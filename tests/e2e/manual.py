@@ -41,17 +41,25 @@ def default_network() -> Iterator[str]:
 
 def quick_start(provider: str) -> list[str]:
     """The command blocks of a provider's page, in their order."""
-    return [block.text for block in blocks(_page(provider), "sh") if block.mark == f"test: {provider}"]
+    return list_marked(provider, "sh", f"test: {provider}")
 
 
-def make_production(provider: str, text: str) -> str:
-    """The text of a trial inventory with the changed lines of the provider's page. Their comments are dropped."""
-    (diff,) = (block.text for block in blocks(_page(provider), "diff") if block.mark == f"production: {provider}")
-    old, new = (re.findall(f"(?m)^[{sign}](.*)$", diff) for sign in "-+")
-    for before, after in zip(old, new, strict=True):
-        text, count = re.subn(f"(?m)^{re.escape(before)}( +#.*)?$", after, text)
-        assert count == 1, before
-    return text
+def list_marked(page: str, language: str, mark: str) -> list[str]:
+    return [block.text for block in blocks(_page(page), language) if block.mark == mark]
+
+
+def apply_diff(diff: str, text: str) -> str:
+    """An inventory with the changes of a page. Added lines follow the last line that the diff has kept or removed."""
+    lines = text.splitlines()
+    place = 0
+    for change in diff.splitlines():
+        if not change.startswith("+"):
+            (place,) = (number for number, line in enumerate(lines) if re.sub(" +#.*", "", line) == change[1:])
+            del lines[place]
+        if not change.startswith("-"):
+            lines.insert(place, change[1:])
+            place += 1
+    return "\n".join([*lines, ""])
 
 
 def check_trial(env: Mapping[str, str]) -> None:
@@ -68,7 +76,8 @@ def grow_to_production(provider: str, env: Mapping[str, str]) -> None:
     (change,) = (block.text for block in blocks(_page(provider), "sh") if block.mark == "test: production")
     typed("".join(quick_start(provider)[:-1]), env)
     swarm, file = read_status(env)["swarm_id"], ROOT / "prod.yml"
-    file.write_text(make_production(provider, file.read_text()))
+    (diff,) = list_marked(provider, "diff", f"production: {provider}")
+    file.write_text(apply_diff(diff, file.read_text()))
     typed(f"{change}bootstrap status prod.yml --wait 5m\nbootstrap plan prod.yml --detailed-exitcode", env)
     status = read_status(env)
     managers = [(node["zone"], node["availability"]) for node in status["nodes"] if node["role"] == "manager"]

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.cloud_site import open_site
 from tests.e2e.manual import check_trial, default_network, grow_to_production, inventory, missing, quick_start, typed
 from tests.simulators.aws.cloud import Allowance, Fault
 from tests.simulators.aws.lab import LabCloud
@@ -69,6 +70,23 @@ def test_the_running_trial_becomes_a_production_cluster(tmp_path: Path) -> None:
         grow_to_production("aws", owner)
         assert [one.get("PublicIpAddress") for one in cloud.instances()] == [None] * 5
         typed("bootstrap down prod.yml --yes", owner)
+        assert cloud.instances() == []
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(3600)
+def test_a_site_with_a_database_goes_from_the_trial_to_production_with_its_rows(tmp_path: Path) -> None:
+    with (
+        default_network() as cidr,
+        LabCloud(tmp_path, "aws-site", region=REGION, cidr=cidr) as cloud,
+        open_site("aws", tmp_path, {**cloud.env, "AWS_REGION": REGION}) as site,
+    ):
+        cloud.limit(Allowance.of_new_account(REGION))
+        site.create_trial()
+        cloud.limit(Allowance(vcpus=14))
+        site.grow_to_production()
+        assert [machine.get("PublicIpAddress") for machine in cloud.instances()] == [None] * 6
+        site.type("bootstrap down prod.yml --purge --yes")
         assert cloud.instances() == []
 
 

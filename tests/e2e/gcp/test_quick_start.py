@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.cloud_site import open_site
 from tests.e2e.manual import check_trial, default_network, grow_to_production, inventory, missing, quick_start, typed
 from tests.simulators.gcp.lab import PROJECT, LabGcp
 
@@ -35,6 +36,21 @@ def test_the_running_trial_becomes_a_production_cluster(tmp_path: Path) -> None:
         user = {**gcp.env, "HOME": str(tmp_path)}
         grow_to_production("gcp", user)
         typed("bootstrap down prod.yml --yes", user)
+        assert (gcp.instances(), gcp.violations()) == ([], [])
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(3600)
+def test_a_site_with_a_database_goes_from_the_trial_to_production_with_its_rows(tmp_path: Path) -> None:
+    with (
+        default_network() as cidr,
+        LabGcp(tmp_path, "gcp-site", cidr=cidr) as gcp,
+        open_site("gcp", tmp_path, {**gcp.env, "HOME": str(tmp_path)}) as site,
+    ):
+        gcp.limit_to_new_account()
+        site.create_trial()
+        site.grow_to_production()
+        site.type("bootstrap down prod.yml --purge --yes")
         assert (gcp.instances(), gcp.violations()) == ([], [])
 
 
