@@ -236,7 +236,7 @@ class FakeSession:
             "zones": {zone: {"managers": 1, "workers": 0} for zone in self.cluster.zones}, "nodes": nodes,
             "unjoined": [], "outdated": [{"name": one.name, "why": one.why} for one in self.world.outdated],
             "tokens": {"rotated_at": None, "published_is_live": True}, "last_backup": None, "notes": [], "running": None,
-            "pools": {}, "services": None, "reserve": {}, "disks": [], "https": None, "backups": [],
+            "pools": {}, "services": None, "reserve": {}, "disks": [], "https": None, "backups": [], "homes": [],
         }  # fmt: skip
 
     def scripts(self) -> Mapping[str, str]:
@@ -280,9 +280,6 @@ class FakeSession:
     def set_size(self, pool: str, size: int) -> None:
         self.world.touch(f"size {pool} {size}")
         self.world.sizes[pool] = size
-
-    def describe_shrinking(self, pool: str, size: int, plan: Plan) -> list[str]:
-        return []
 
     def sizes(self) -> Mapping[str, int]:
         return {pool.name: self.world.sizes.get(pool.name, pool.size.desired) for pool in self.cluster.groups}

@@ -21,7 +21,7 @@ from bootstrap.cli.root import root
 
 SOURCE = Path(bootstrap.__file__).parent
 CODE = re.compile(r"[EW]\d{3}|[a-z]+([_-][a-z0-9]+)*")
-REPORTED = re.compile(r'\b(Problem|Note)\(\s*"([a-z_]+)"')  # how the two folders `health` write them
+REPORTED = re.compile(r'\b(Problem|Note)\(\s*"([a-z_]+)"')  # how the folders `health` and `data` write them
 
 
 def surface() -> set[str]:
@@ -93,7 +93,7 @@ def codes() -> Iterator[str]:
 
 def reported_codes() -> Iterator[tuple[str, str]]:
     """("Problem" or "Note", its code) of each check of the cluster's health."""
-    for file in sorted(SOURCE.glob("*/health/*.py")):
+    for file in sorted((*SOURCE.glob("*/health/*.py"), *SOURCE.glob("core/data/*.py"))):
         yield from REPORTED.findall(file.read_text(encoding="utf-8"))
 
 

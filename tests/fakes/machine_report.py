@@ -43,5 +43,6 @@ def machine_report(**changed):
         "loops": [],
         "volumes": {},
         "volumes_created": {},
+        "volumes_kept": {},
         **machine_state(**changed),
     }

@@ -45,11 +45,13 @@ def test_problems_are_reported_at_their_place(tmp_path, provider, pool, code, wh
     (DISKS, "", "db-1"), (DISKS.replace("count: 2", "count: 1"), "node.labels.bootstrap.pool == db", "db-1"),
     (DISKS, "node.labels.bootstrap.disk != db-1", "db-2"), (f"{SSH}pools: {{db: {{{HOSTS}, data: true}}}}\n", "", "w1"),
 ])  # fmt: skip
-def test_a_service_that_is_not_pinned_gets_the_line_to_add(tmp_path, cluster, constraint, disk):
+def test_a_service_that_is_not_pinned_is_advised_version_2_and_no_disk(tmp_path, cluster, constraint, disk):
     (found,) = warnings(tmp_path, cluster, f"{{placement: {{constraints: [{constraint}]}}}}")
 
-    assert found.hint.endswith(line := f"node.labels.bootstrap.disk == {disk}")
-    assert not warnings(tmp_path, cluster, f"{{placement: {{constraints: [{line}]}}}}")
+    assert "not pinned to a disk" in found.what
+    assert "`version: 2`" in found.hint
+    assert disk not in found.hint
+    assert not warnings(tmp_path, cluster, f"{{placement: {{constraints: [node.labels.bootstrap.disk == {disk}]}}}}")
 
 
 def test_a_service_in_another_pool_needs_no_disk(tmp_path):

@@ -17,10 +17,12 @@ pools: {app: {hosts: [{address: 10.0.0.2, name: w1, labels: {disk: ssd}}, {addre
 """
 
 
-def warnings(folder: Path, cluster: str, deploy: str = "{}", volume: str = "{}", mount: str = "data:/data"):
+def warnings(
+    folder: Path, cluster: str, deploy: str = "{}", volume: str = "{}", mount: str = "data:/data", *, version=1
+):
     service = f"services:\n  db:\n    image: x\n    volumes: [{mount}]\n    deploy: {deploy}\n"
     (folder / "db.yml").write_text(f"{service}volumes: {{data: {volume}}}\n")
-    (folder / "c.yml").write_text(f"version: 1\ncluster: c\n{cluster}stacks: {{db: db.yml}}\n")
+    (folder / "c.yml").write_text(f"version: {version}\ncluster: c\n{cluster}stacks: {{db: db.yml}}\n")
     reading = inventory.read(folder / "c.yml", environ={})
     assert not reading.errors
     return [one for one in reading.problems if one.code == "W069"]
@@ -29,13 +31,15 @@ def warnings(folder: Path, cluster: str, deploy: str = "{}", volume: str = "{}",
 @pytest.mark.parametrize(("cluster", "constraint"), [
     (LOCAL, "node.hostname == NAME"), (POOLS, "node.labels.bootstrap.pool == db"), (SSH % "", "node.hostname == w1"),
 ])  # fmt: skip
-def test_the_warning_shows_a_constraint_that_removes_it(tmp_path: Path, cluster: str, constraint: str):
+def test_the_warning_names_version_2_and_no_node(tmp_path: Path, cluster: str, constraint: str):
     (found,) = warnings(tmp_path, cluster)
 
     assert (Path(found.file).name, found.line, found.col) == ("db.yml", 4, 15)
     assert "service 'db'" in found.what
     assert "volume 'data'" in found.what
-    assert constraint in found.hint
+    assert "`version: 2`" in found.hint
+    assert "==" not in found.hint
+    assert not warnings(tmp_path, cluster, version=2)
     assert not warnings(tmp_path, cluster, f"{{placement: {{constraints: [{constraint}]}}}}")
 
 

@@ -194,7 +194,7 @@ def test_a_repair_after_a_failed_deployment_runs_no_migration(cluster, monkeypat
 def test_a_release_waits_for_the_hosts_that_change(cluster):
     stack = read_stack("shop", [("c.yml", FILE % ("b", "b", "b"))], {}, {}, Path("/p"), project=Project()).stack
     (new,) = stacks.desired_stacks(make_cluster(stacks=(stack,)), SimpleNamespace(stacks=[], current_agent=cluster))
-    host = SimpleNamespace(kind="host", key="host/w1", after=())
+    host = SimpleNamespace(kind="host", key="host/w1", after=(), comes_first=False)
     plan = Plan("prod", (Change(Action.CREATE, new), Change(Action.CREATE, host)))
 
     assert order(after_hosts(plan))[Step("stack/shop", Part.MAKE)] == {Step("host/w1", Part.MAKE)}

@@ -402,12 +402,18 @@ def test_volumes_and_data_folders_of_a_node_are_found(docker):
         volume(""), volume("nfs", Options={"type": "nfs"}), volume("ebs", Name="rexray"), {"Type": "tmpfs"},
         {"Type": "bind", "Source": "/var/run/docker.sock"}, {"Type": "bind", "Source": "/srv/conf", "ReadOnly": True},
     ]  # fmt: skip
-    docker.update({"Name": "db"})
-    for node, service in (("n1", "db"), ("n2", "db"), ("n1", "removed")):
-        spec = {"ContainerSpec": {"Mounts": mounts}}
+    spec = {"ContainerSpec": {"Mounts": mounts}}
+    docker.update({"Name": "db", "TaskTemplate": spec})
+    for node, service in (("n1", "db"), ("n2", "db"), ("n3", "removed")):
         docker.swarm.tasks.append({"NodeID": node, "ServiceID": service, "DesiredState": "shutdown", "Spec": spec})
 
-    assert volumes.find_volumes(docker.host.engine, ["n1", "n3"]) == {"n1": {"db": ["/srv/db", "data", "disk"]}}
+    found = volumes.describe_mounted(docker.host.context)
+
+    kinds = {"/srv/db": "folder", "data": "local", "disk": "local", "ebs": "remote", "nfs": "remote"}
+    assert [(user["name"], user["mounts"]) for user in found["users"]] == [("db", kinds)]
+    assert [(use["service"], use["source"], use["node"]) for use in found["uses"]] == [
+        ("db", source, node) for source in kinds for node in ("n1", "n2")
+    ]
 
 
 def test_a_long_error_keeps_its_cause():

@@ -48,7 +48,7 @@ class Cluster:
     def refusal(self):
         """The error with which `plan` and `up` refuse, before anything is changed."""
         errors = [document(self.run(*words, "-o", "json", code=1))["error"] for words in (["plan"], ["up", "--yes"])]
-        assert {call[0] for call in self.world.calls} - {"stack-preview"} == {"status"}  # both only read
+        assert {call[0] for call in self.world.calls} - {"stack-preview", "mounted"} == {"status"}  # all only read
         assert errors[0] == errors[1]
         return errors[0]
 
@@ -199,16 +199,12 @@ def test_a_job_that_a_scheduler_has_started_is_one_note(cluster):
     (["plan"], "is deleted with the machine"),
     (["up", "--yes"], "is deleted with the machine"),
 ])  # fmt: skip
-def test_commands_name_the_services_with_data_on_a_node(cluster, monkeypatch, words, fate):
+def test_commands_name_the_services_with_data_on_a_node(cluster, words, fate):
     cluster.world.volumes = {"prod-web-3": {"app_db": ["app_data"]}, "prod-managers-a-1": {"app_mail": ["app_spool"]}}
     if words[0] == "roll":
         cluster.world.booted[cluster.world.machines["prod-web-3"].id] = "0"
     elif words[0] in {"plan", "up"}:
         cluster.write(pools=())
-    elif words[0] == "scale":
-        smaller = replace(cluster.session.cluster.pools[0], size=Size(1, 4, 2))
-        monkeypatch.setattr(FakeProvider, "set_size", lambda *_: None)
-        cluster.write(pools=(smaller,))
 
     output = cluster.run(*words).output
 

@@ -1,2 +1,2 @@
-#> empty.yml:1:1: error[E006]: file: the file is empty; start with `version: 1`, or run `bootstrap init`
+#> empty.yml:1:1: error[E006]: file: the file is empty; start with `version: 2`, or run `bootstrap init`
 # nothing but a comment

@@ -1,4 +1,4 @@
-#> version-newer.yml:2:10: error[E011]: version: unknown version '2', this bootstrap supports 1; install a newer bootstrap
-version: 2
+#> version-newer.yml:2:10: error[E011]: version: unknown version '3', this bootstrap supports 1 and 2; install a newer bootstrap
+version: 3
 cluster: PROD
 future: key
