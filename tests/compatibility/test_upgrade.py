@@ -13,7 +13,7 @@ from tests.e2e.face import GUARDED, MOMENT, Face, by_role, eventually
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FIRST_RELEASE = "48faf95"  # its agents report no version
-RELEASES = [FIRST_RELEASE, "0b4ac13", "a64756f", "18db4261"]
+RELEASES = [FIRST_RELEASE, "0b4ac13", "a64756f", "18db4261", "140e27e4"]
 INVENTORY = """\
 version: 1
 cluster: older
@@ -79,7 +79,7 @@ def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str]
     assert face.run("plan", str(face.file), env=released).stdout == "older: no changes\n"
     plan = face.plan()
     assert plan["changes"] == []
-    has_log_limits = commit == "18db4261"
+    has_log_limits = RELEASES.index(commit) >= RELEASES.index("18db4261")
     assert ("logs_unlimited" in {note["code"] for note in plan["notes"]}) is not has_log_limits
     assert {one["why"] for one in plan["outdated"]} <= {SCRIPT_DIFFERS}
     assert {agent["name"] for agent in plan["agents"]} == {node["hostname"] for node in before["nodes"]}
