@@ -12,7 +12,6 @@ from . import Facts, Note, Problem, once
 from .observed import SwarmView
 
 LOST = "home_lost"
-_UNCONFIRMED = "home_unconfirmed"
 
 
 def describe_homes(facts: Facts) -> list[HomeStatus]:
@@ -55,13 +54,14 @@ def _judge(facts: Facts, volume: str) -> Problem | None:
         return None
     if facts.machine(home["id"]) is None:
         message = f"volume {volume} is lost with {describe_home(home)}, so its services wait"
-        return Problem(LOST, None, message, _advise(facts, volume, home), subject=f"volume {volume}", final=True)
+        fix = _advise(facts, volume, home)
+        return Problem("home_lost", None, message, fix, subject=f"volume {volume}", final=True)
     node = next((node for node in facts.nodes if node["instance"] == home["id"]), None)
     if node is None:
         return None
     message = f"{home['name']} has not shown that it still has volume {volume}, so its services wait"
     fix = f"`{facts.up}` looks for it; if it is lost, {_advise(facts, volume, home)}"
-    return Problem(_UNCONFIRMED, None, message, fix, facts.settling(node), f"volume {volume}")
+    return Problem("home_unconfirmed", None, message, fix, facts.settling(node), f"volume {volume}")
 
 
 def _advise(facts: Facts, volume: str, home: Home) -> str:
