@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
 # A production cluster on AWS: three managers in three zones, an autoscaled pool with spot machines, and a public pool.
 #   export AWS_PROFILE=…; bootstrap plan inventories/aws-prod.yml
-version: 1
+version: 2
 cluster: prod
 provider: aws
 protect: true                 # `down` asks for the cluster's name, or needs --confirm prod

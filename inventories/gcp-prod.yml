@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
 # A production cluster on GCP: three managers in three zones and two worker pools.
 #   GCP_PROJECT=my-project bootstrap up inventories/gcp-prod.yml
-version: 1
+version: 2
 cluster: prod
 provider: gcp
 protect: true                 # `down` asks for the cluster's name, or needs --confirm prod

@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
 # Two sites on three entry nodes. docs/guides/https.md shows how to open them in a browser.
 #   sudo bootstrap up inventories/https.yml
-version: 1
+version: 2
 cluster: https
 provider: local
 

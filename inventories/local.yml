@@ -3,7 +3,7 @@
 #   sudo bootstrap up FILE      create or update the cluster
 #   sudo bootstrap status FILE  show the nodes and any problems
 #   sudo bootstrap down FILE    delete the cluster
-version: 1
+version: 2
 cluster: local            # part of all host names; a machine can run several clusters
 provider: local
 

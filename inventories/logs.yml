@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
 # A syslog server in the swarm that keeps the logs of all services, also of machines that are gone. See docs/guides/logs.md.
 #   sudo bootstrap up inventories/logs.yml
-version: 1
+version: 2
 cluster: logs
 provider: local
 logs:

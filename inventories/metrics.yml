@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
 # Prometheus with the metrics of every node, including those that are added later, and a dashboard in Grafana.
 #   sudo bootstrap up inventories/metrics.yml
-version: 1
+version: 2
 cluster: metrics
 provider: local
 metrics: true          # every engine serves its metrics to the other nodes

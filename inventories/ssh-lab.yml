@@ -1,7 +1,7 @@
 # yaml-language-server: $schema=./bootstrap.schema.json
 # A cluster on five existing hosts: three managers in three racks, and two workers.
 #   bootstrap validate inventories/ssh-lab.yml && bootstrap up inventories/ssh-lab.yml
-version: 1
+version: 2
 cluster: lab
 provider: ssh
 

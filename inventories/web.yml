@@ -2,7 +2,7 @@
 # A web application and a proxy, in separate stacks on one overlay network.
 #   sudo bootstrap up inventories/web.yml
 #   sudo bootstrap ssh inventories/web.yml web-managers-a-1 -- curl -s localhost
-version: 1
+version: 2
 cluster: web
 provider: local
 
