@@ -12,7 +12,8 @@ from bootstrap.agent.stacks.moved import DONE, MOVE, with_replicas
 from bootstrap.agent.stacks.report import BY_HAND, find_rollbacks
 from bootstrap.agent.stacks.stopped import with_stop, without_stop
 from bootstrap.agent.swarm.services import read_service
-from bootstrap.agent.swarm.specs import replicas_of
+from bootstrap.agent.swarm.specs import replicas_of, with_pins
+from tests.agent.backups.homes import PIN, ROWS, home
 from tests.agent.fake_swarm import copy_of
 from tests.agent.fake_tasks import spec
 from tests.agent.moving import A, B, Moving, reported_volumes, scale, set_image  # noqa: F401
@@ -290,3 +291,17 @@ def test_a_label_of_18db4261_has_the_previous_version_itself(tmp_path, is_writte
         assert "canary" not in world.swarm.service("web")["PreviousSpec"]["Labels"][MOVE]
     roll_back(world, 10)
     assert world.spec("web") == FIRST
+
+
+def test_a_version_from_before_the_homes_keeps_the_pin(tmp_path):
+    world, container = Moving(tmp_path), {"Image": "app:1", "Mounts": [{"Type": "volume", "Source": ROWS}]}
+    world.swarm.create(spec("web", 1, ContainerSpec=container), A)
+    world.write("web", set_image("app:2"))
+    wait(world, 30)
+    world.cluster.control["homes"] = {ROWS: home(world.swarm.node(A), id=A)}
+    world.run(10)
+    assert writes.rewrite(world.context, read_web(world), with_pins(world.spec("web"), [ROWS]))
+
+    roll_back(world)
+    template = read_web(world).template
+    assert (template.image, PIN in template.constraints, world.swarm.shares("web")) == ("app:1", True, {A: 1})

@@ -16,6 +16,7 @@ from bootstrap.agent import checkpoint
 from bootstrap.agent.leader import scaling, unjoined
 from bootstrap.agent.metadata import Machine, MetadataUnavailable
 from bootstrap.agent.protocol.names import LABEL_POOL
+from tests.agent.backups.homes import home
 from tests.agent.fakes import Cluster, FakeClock, formed_cluster
 from tests.agent.interruption import KilledError
 
@@ -723,3 +724,13 @@ def test_a_machine_that_does_not_join_is_replaced_although_a_call_fails(
     cloud.run(2 * LIMITS["boot"] + BOOT + 40)
 
     assert broken not in cloud.workers()
+
+
+def test_an_idle_pool_keeps_the_machines_that_are_homes(cloud: Cloud) -> None:
+    cloud.size = 3
+    cloud.run(BOOT + 10)
+    kept = cloud.workers()[::2]
+    cloud.cluster.control["homes"] = {key: home(cloud.cluster.hosts[key].engine.node_id, id=key) for key in kept}
+    cloud.run(4 * IDLE)
+
+    assert cloud.workers() == kept

@@ -1,0 +1,12 @@
+import sys
+
+import pytest
+
+from tests.core.homes.shop import Shop
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch):
+    if sys.platform != "linux":
+        pytest.skip("it runs the agent's code")
+    return Shop(tmp_path, monkeypatch)

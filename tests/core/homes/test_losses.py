@@ -1,0 +1,223 @@
+"""The steps that would lose data: version 2 refuses them, and version 1 warns."""
+
+import pytest
+
+from tests.agent.backups.homes import ROWS
+from tests.agent.backups.swarm import service
+from tests.core.homes.shop import DB_1, DB_2, DISKS, WEB_1, WEB_2, on, on_ssh, stack
+from tests.fakes.cluster import on_aws
+
+GUARD = [f"data_guard: volume {ROWS}", "--give-up shop"]
+TIER, WEB = "node.labels.tier == data", {"min": 0, "max": 4, "desired": 2, "labels": {"tier": "data"}}
+EDITS = {
+    "constraint": ({"stacks": {"shop": stack(on(WEB_1))}}, f"bootstrap move FILE shop_db {WEB_1}"),
+    "volume": ({"stacks": {"shop": stack(key="pgdata")}}, f"`name: {ROWS}`"),
+    "mount": ({"stacks": {"shop": {"services": {"db": {"image": "app:1"}}}}}, "mount it again"),
+    "stack": ({"stacks": {}}, "list stack shop again"),
+    "pool": ({"pools": {}}, f"deleted with {WEB_2}"),
+    "max": ({"pools": {"web": {**WEB, "max": 1, "desired": 1}}}, f"deleted with {WEB_2}"),
+    "label": ({"pools": {"web": {**WEB, "labels": {}}}}, "could not run"),
+    "availability": ({"pools": {"web": {**WEB, "availability": "drain"}}}, "could not run"),
+}
+COMMANDS = [("replace", WEB_2), ("remove", WEB_2), ("scale", "web=1"), ("roll",), ("up", "--roll")]
+
+
+def deploy(shop, version=2):
+    """The database runs on prod-web-2, and its constraint also allows prod-web-1."""
+    shop.version, shop.pools = version, {"web": WEB}
+    shop.up(shop=stack(on(WEB_2)))
+    shop.up(shop=stack(TIER))
+
+
+def each_edit(shop, names=EDITS):
+    for name in names:
+        vars(shop).update({"pools": {"web": WEB}, "stacks": {"shop": stack(TIER)}, **EDITS[name][0]})
+        yield name
+
+
+def test_edits_that_would_lose_data_are_refused_with_their_cure(shop):
+    deploy(shop)
+    for name in each_edit(shop):
+        shop.refuses([*GUARD, EDITS[name][1]])
+
+
+@pytest.mark.parametrize("words", [("replace", WEB_1), ("remove", WEB_1), ("scale", "jobs=2")], ids=" ".join)
+def test_no_other_command_applies_a_refused_edit(shop, words):
+    shop.pools = {"web": WEB, "jobs": {"min": 1, "max": 2}}
+    shop.up(shop=stack(on(WEB_2)))
+    shop.pools["web"], machine = {**WEB, "max": 1, "desired": 1}, shop.world.machines[WEB_2]
+    shop.attempt(*words)
+
+    assert machine in shop.open().provider.instances()
+
+
+def test_with_version_1_the_plan_names_the_volume_and_version_2(shop):
+    deploy(shop, version=1)
+    assert (shop.run("plan")["changes"], shop.homes, shop.swarm.read_constraints()) == ([], {}, [TIER])
+    for name in each_edit(shop, ["constraint", "volume", "mount", "stack", "pool", "max", "availability"]):
+        notes = shop.notes()
+        assert all(word in notes for word in (ROWS, WEB_2, "`version: 2`")), (name, notes)
+
+
+@pytest.mark.parametrize(
+    ("edit", "name", "homes"),
+    [("constraint", ROWS, [ROWS]), ("volume", "shop", ["shop_pgdata"]), ("stack", "shop", [])],
+)
+def test_a_volume_that_is_given_up_stays_on_its_node(shop, edit, name, homes):
+    deploy(shop)
+    next(each_edit(shop, [edit]))
+    shop.refuses([], "up", "--give-up", "other")
+
+    assert ROWS in shop.up("--give-up", name)["said"]
+    assert (list(shop.homes), shop.swarm.find_hosts()) == (homes, list(shop.homes.values()))
+    assert shop.volumes(WEB_2)[ROWS].rows
+    assert shop.run("plan")["changes"] == []
+
+
+@pytest.mark.parametrize("words", COMMANDS, ids=" ".join)
+def test_a_home_is_deleted_only_with_its_name_and_the_service_gets_a_new_one(shop, words):
+    deploy(shop)
+    shop.outdate(WEB_2)
+    shop.refuses([*GUARD, f"bootstrap move FILE shop_db {WEB_1}"], *words)
+
+    shop.run(*words, "--give-up", ROWS)
+    assert (shop.swarm.find_hosts(), shop.swarm.harm) == ([shop.homes[ROWS]], {"missing rows"})
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_renamed_service_or_stack_gets_the_data_after_the_old_one_has_stopped(shop, version):
+    shop.version = version
+    shop.up(shop=stack(on(WEB_2)))
+    shop.up(shop=stack(on(WEB_2), name="postgres"))
+    for old, new in (("shop", "a"), ("a", "z")):  # the new stack is deployed before, and after, the old one is removed
+        shop.stacks = {new: stack(on(WEB_2), volume={"name": ROWS})}
+        shop.up(*["--give-up", old] * (version == 2))
+
+        assert (shop.swarm.find_hosts(f"{new}_db"), shop.swarm.harm) == ([WEB_2], set())
+
+
+def test_a_service_waits_for_its_drained_or_dead_home_whose_machine_stays(shop):
+    deploy(shop)
+    assert "its services wait" in shop.run("drain", WEB_2)["said"]
+    assert shop.swarm.find_hosts() == []
+    shop.run("undrain", WEB_2)
+    shop.set_power(WEB_2, is_on=False)
+    shop.settle()
+    shop.refuses(GUARD, "replace", WEB_2)
+    assert shop.swarm.find_hosts() == []
+
+    shop.up()
+    assert (shop.swarm.find_hosts(), shop.swarm.harm) == ([WEB_2], set())
+
+
+def test_a_new_machine_with_the_name_of_a_lost_home_is_not_the_home(shop):
+    deploy(shop)
+    shop.lose(WEB_2)
+    assert f"--give-up {ROWS}" in str(shop.attempt("up")["error"])
+    assert (WEB_2 in shop.world.nodes, shop.swarm.find_hosts()) == (True, [])
+
+    shop.up("--give-up", ROWS)
+    assert shop.swarm.find_hosts() == [shop.homes[ROWS]]
+
+
+def test_free_volumes_only_warn_but_those_of_other_tools_keep_their_machine(shop):
+    shop.up(
+        cache=stack(on(WEB_2), image="app", volume={"x-per-node": True}),
+        scan=stack(on(WEB_2), image="app", mode="global"),
+    )
+    shop.swarm.deploy(service("theirs_db", "theirs", rules=[on(WEB_1)]))
+
+    shop.refuses(["data_guard", "--give-up theirs"], "replace", WEB_1)
+    assert "cache_db (cache_rows), scan_db (scan_rows) have data" in shop.run("replace", WEB_2)["said"]
+    assert shop.homes == {}
+
+
+def test_only_named_volumes_stay_on_a_disk_whose_machine_is_replaced(shop):
+    shop.pools, files = {"db": DISKS}, stack()
+    files["services"]["db"]["volumes"].append("/srv/logs:/logs")
+    shop.up(shop=files)
+    said = shop.run("replace", DB_1)["said"]
+
+    assert f"({ROWS}) has data on this node; this data stays on disk db-1" in said
+    assert "(/srv/logs) has data on this node; this data is deleted with the machine" in said
+    assert (shop.swarm.find_hosts(), shop.swarm.harm) == ([DB_1], set())
+
+
+@pytest.mark.parametrize("adapt", [lambda cluster: cluster, on_aws], ids=["local", "aws"])
+def test_a_smaller_count_loses_only_the_last_disk(shop, adapt):
+    shop.pools = {"db": {**DISKS, "count": 3}}
+    shop.up(shop=stack(on(DB_2)))
+    shop.adapt, shop.pools = adapt, {"db": DISKS}
+    assert ROWS not in shop.notes()
+
+    for pools in ({"db": {**DISKS, "count": 1}}, {}):
+        shop.pools = pools
+        shop.refuses([*GUARD, "left behind on disk db-2"])
+
+
+def test_the_volumes_of_a_deleted_disk_are_lost_after_new_disks(shop):
+    shop.pools = {"db": DISKS}
+    shop.up(shop=stack())
+    shop.lose(DB_1)
+    del shop.world.disks["db-1.1"]
+    shop.refuses(["disk_lost"])
+
+    assert "home_lost" in [problem["code"] for problem in shop.up("--new-disks")["problems"]]
+    assert shop.swarm.find_hosts() == []
+    shop.up("--give-up", ROWS)
+    assert shop.swarm.find_hosts() == [DB_1]
+
+
+def test_a_cloud_could_delete_any_machine_of_a_pool_that_shrinks(shop):
+    shop.up(shop=stack(on(WEB_1)))
+    shop.adapt = on_aws
+    shop.refuses([*GUARD, "could delete"], "scale", "web=1")
+    shop.pools = {"web": {"min": 0, "max": 1}}
+    shop.refuses([*GUARD, "could delete"])
+
+    shop.world.leaving.add(WEB_1)  # the cloud has begun
+    assert ROWS in shop.notes()
+
+
+def test_a_host_with_a_home_leaves_the_swarm_only_if_it_is_dead(shop):
+    deploy(shop)
+    shop.adapt = on_ssh
+    shop.refuses([*GUARD, f"left behind on {WEB_2}"], "remove", WEB_2)
+    shop.pools = {"web": {**WEB, "max": 1, "desired": 1}}
+    shop.refuses([*GUARD, f"left behind on {WEB_2}"])
+
+    shop.set_power(WEB_2, is_on=False)
+    shop.up()
+    assert (WEB_2 in shop.world.nodes, shop.homes, shop.swarm.find_hosts()) == (False, {ROWS: WEB_2}, [])
+
+
+def test_no_machine_is_deleted_while_the_data_is_unknown(shop):
+    deploy(shop)
+    shop.world.refuse = "mounted"
+
+    shop.refuses([], "replace", WEB_1)
+    assert "it is unknown" in shop.run("drain", WEB_1)["said"]
+
+
+def test_only_a_service_without_data_is_advised_to_start_first(shop):
+    shop.up()
+    shop.world.tasks, shop.world.volumes = {shop.world.nodes[WEB_2]["id"][2:]: 2}, {WEB_2: {"db": [ROWS]}}
+    shop.world.interrupted, shop.pools = dict.fromkeys(("db", "web"), "it has one task"), {}
+    notes = [note for note in shop.run("plan")["notes"] if note["code"] == "interrupted"]
+
+    assert [("start-first" in note["fix"], "replica" in note["fix"]) for note in notes] == [
+        (False, False),
+        (True, True),
+    ]
+
+
+def test_a_successor_does_not_start_while_the_old_container_hangs(shop, monkeypatch):
+    monkeypatch.setattr("bootstrap.agent.stacks.handover._STOP_TIMEOUT", 2)
+    shop.up(shop=stack())
+    shop.swarm.grace, shop.stacks["shop"] = 60, stack(name="postgres")
+    for _ in range(2):
+        assert "still writes" in shop.attempt("up")["error"]["what"]
+
+    shop.wait(60)
+    shop.up()
+    assert (shop.swarm.find_hosts("shop_postgres"), shop.swarm.harm) == ([shop.homes[ROWS]], set())

@@ -1,0 +1,84 @@
+"""What version 2 changes in a stack: its pins, and the problems of services that cannot have a home."""
+
+import pytest
+
+from bootstrap import inventory
+from bootstrap.swarm.stack import stack_hash
+
+LOCAL = "provider: local\nmanagers: {count: 3}\n"
+AWS = "provider: aws\naws: {region: eu-central-1}\nmanagers: {count: 3}\n"
+GCP = "provider: gcp\ngcp: {project: demo-project, region: europe-west3}\nmanagers: {count: 3}\n"
+PIN = "node.labels.bootstrap.home.shop_rows == true"
+PORT = "image: app, ports: [{target: 80, published: 80, mode: host}]"
+NFS = '{driver_opts: {type: nfs, o: addr=files.example, device: ":/"}}'
+
+
+def read(folder, service="image: app", volume="{}", cluster=LOCAL, version=2):
+    (folder / "shop.yml").write_text(
+        f"services:\n  db: {{{service}, volumes: ['rows:/data']}}\nvolumes: {{rows: {volume}}}\n"
+    )
+    (folder / "c.yml").write_text(f"version: {version}\ncluster: prod\n{cluster}stacks: {{shop: shop.yml}}\n")
+    return inventory.read(folder / "c.yml", environ={})
+
+
+def list_problems(reading, code):
+    return [problem for problem in reading.problems if problem.code == code]
+
+
+def test_pins_are_in_the_texts_but_not_in_the_hash(tmp_path):
+    old, new = (
+        read(tmp_path, "image: app, deploy: {replicas: 2}", version=version).cluster.stacks[0] for version in (1, 2)
+    )
+
+    assert [PIN in text for text in (*old.texts, *old.scalable, *new.texts, *new.scalable)] == [
+        False,
+        False,
+        True,
+        True,
+    ]
+    assert stack_hash(old) == stack_hash(new)
+
+
+@pytest.mark.parametrize(("deploy", "volume"), [
+    ("mode: global", "{}"), ("replicas: 2", "{x-per-node: true}"), ("replicas: 2", NFS), ("replicas: 2", "{driver: rexray}"),
+])  # fmt: skip
+def test_free_volumes_get_no_pin_and_need_no_disk(tmp_path, deploy, volume):
+    reading = read(tmp_path, f"{PORT}, deploy: {{{deploy}}}", volume, AWS)
+
+    assert not [*reading.errors, *list_problems(reading, "W069")]
+    assert "bootstrap.home" not in reading.cluster.stacks[0].texts[0]
+
+
+WAYS_OUT = ["mode: global", "x-per-node", "file server"]
+
+
+@pytest.mark.parametrize(("service", "volume", "hints"), [
+    (f"{PORT}, deploy: {{replicas: 2}}", "{}", WAYS_OUT),
+    ("image: app, deploy: {replicas: 3, placement: {max_replicas_per_node: 2}}", "{}", WAYS_OUT),
+    ("image: postgres, deploy: {replicas: 2}", "{}", ["one replica"]),
+    ("image: postgres, deploy: {update_config: {order: start-first}}", "{}", ["stop-first"]),
+    ("image: app", "{name: 'rows-{{.Task.Slot}}'}", ["for each replica", "x-per-node"]),
+])  # fmt: skip
+def test_only_version_2_refuses_a_service_that_cannot_have_a_home(tmp_path, service, volume, hints):
+    (found,) = read(tmp_path, service, volume).errors
+
+    assert (found.code, [hint for hint in hints if hint not in found.hint]) == ("E190", [])
+    assert not read(tmp_path, service, volume, version=1).errors
+
+
+@pytest.mark.parametrize("service", [PORT, "image: app, deploy: {replicas: 2, placement: {max_replicas_per_node: 2}}"])
+def test_replicas_that_can_share_a_node_are_accepted(tmp_path, service):
+    assert not read(tmp_path, service).errors
+
+
+@pytest.mark.parametrize("cloud", [AWS, GCP], ids=["aws", "gcp"])
+def test_on_a_cloud_the_warning_shows_the_pool_that_removes_it(tmp_path, cloud):
+    (found,) = list_problems(read(tmp_path, cluster=cloud), "W069")
+    cluster = f"{cloud}pools:\n  {found.hint.split('`')[-2]}\n"
+    cured = read(tmp_path, cluster=cluster)
+    assert not [*cured.errors, *list_problems(cured, "W069")]
+
+    on_manager = read(
+        tmp_path, "image: app, deploy: {placement: {constraints: [node.role == manager]}}", cluster=cluster
+    )
+    assert "`node.role == manager`" in list_problems(on_manager, "W069")[0].hint
