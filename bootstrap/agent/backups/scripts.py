@@ -90,7 +90,8 @@ for folder; do
   names=$(ls -A "$folder") || exit; case $names in "" | lost+found) ;; *) exit {EXIT_NOT_EMPTY} ;; esac
 done
 for folder; do
-  : >"$folder/{name_mark(INCOMPLETE)}" && find "$folder" -mindepth 1 ! -name {name_mark(INCOMPLETE)} -delete || exit
+  mark=$folder/{name_mark(INCOMPLETE)}; : >"$mark" || exit
+  for path in "$folder"/* "$folder"/.[!.]* "$folder"/..?*; do [ "$path" = "$mark" ] || rm -rf "$path" || exit; done
 done
 sync
 """
