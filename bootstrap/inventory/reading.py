@@ -156,11 +156,14 @@ def _stack_problems(draft: Draft | None, cluster: Cluster | None) -> list[Proble
     if draft is None or not draft.stacks:
         return []
     from bootstrap.inventory.compose.checks import check_shared_ports  # noqa: PLC0415 - not always needed
+    from bootstrap.inventory.compose.homes import check_shared_databases  # noqa: PLC0415 - likewise
     from bootstrap.inventory.compose.names import check_shared_names  # noqa: PLC0415 - likewise
 
     merged = {stack.stack.name: stack.merged for stack in draft.stacks}
     check_shared_ports(merged)
     check_shared_names(merged)
+    if cluster and cluster.is_strict:
+        check_shared_databases(merged)
     problems = dict.fromkeys(problem for stack in draft.stacks for problem in stack.problems(cluster, draft.size_of))
     return sorted(problems, key=lambda problem: (problem.file, problem.line, problem.col, problem.code))
 

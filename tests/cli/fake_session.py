@@ -153,7 +153,7 @@ class FakeSession:
     def plan_up(self) -> Plan:
         self._contact()
         unknown = () if self.world.formed else ("network", "swarm")
-        return diff(self.cluster.name, self._desired(), self.world.things.values(), self.world.outdated, unknown)
+        return diff(self.cluster.name, self.desired(), self.world.things.values(), self.world.outdated, unknown)
 
     def plan_with_previews(self) -> Plan:
         return self.plan_up()
@@ -314,7 +314,7 @@ class FakeSession:
         if not self.world.built:
             raise BootstrapError(f"provider '{self.cluster.provider}' is not built yet in this version", code="not_yet")
 
-    def _desired(self) -> list[Thing]:
+    def desired(self) -> list[Thing]:
         sizes = {pool.name: self.world.sizes.get(pool.name, pool.size.desired) for pool in self.cluster.groups}
         slots = [(pool, slot) for pool, size in sizes.items() for slot in range(1, size + 1)]
         hosts = [Thing(f"{self.cluster.name}-{pool}-{slot}", pool=pool, world=self.world) for pool, slot in slots]

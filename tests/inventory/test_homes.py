@@ -82,3 +82,16 @@ def test_on_a_cloud_the_warning_shows_the_pool_that_removes_it(tmp_path, cloud):
         tmp_path, "image: app, deploy: {placement: {constraints: [node.role == manager]}}", cluster=cluster
     )
     assert "`node.role == manager`" in list_problems(on_manager, "W069")[0].hint
+
+
+@pytest.mark.parametrize(
+    ("other", "count"), [("image: 'redis:8'", 1), ("image: redis, command: backup.sh", 0), ("image: tar", 0)]
+)
+def test_two_stacks_cannot_run_a_database_server_on_one_volume(tmp_path, other, count):
+    read(tmp_path, other, "{name: shop_rows}")
+    (tmp_path / "shop.yml").rename(tmp_path / "store.yml")
+    read(tmp_path, "image: 'redis:7'")
+    file = tmp_path / "c.yml"
+    file.write_text(file.read_text().replace("shop.yml", "shop.yml, store: store.yml"))
+
+    assert len(list_problems(inventory.read(file, environ={}), "E190")) == count

@@ -17,8 +17,9 @@ from bootstrap.agent.protocol.backups import (
     Result,
     Snapshot,
 )
-from bootstrap.agent.protocol.homes import INCOMPLETE, name_mark
+from bootstrap.agent.protocol.homes import INCOMPLETE, list_housed, name_mark
 from bootstrap.agent.stacks.runner import START_TIMEOUT
+from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.specs import Spec
 
 from . import failures, move, places, scripts, templates, trial
@@ -76,9 +77,12 @@ def _restore_elsewhere(steps: Steps) -> None:
     if steps.item["kind"] == VOLUME:
         mount = places.describe_mount(places.find_users(specs, steps.name), steps.name)
         steps.fix_place(lambda: {"node": steps.run["relocation"]["node"], "mount": mount})
+        _stop(steps, places.find_users(specs, steps.name))  # the old home may return meanwhile
         steps.jobs.run("load", partial(_describe_files, steps), _TIMEOUT)
+        _require_lost(steps)
     else:
         _stop(steps, places.find_clients(specs, steps.name, steps.item["clients"]))
+        _require_lost(steps)
         _save_present_state(steps)
     move.complete(steps)
     move.switch(steps)
@@ -86,6 +90,16 @@ def _restore_elsewhere(steps: Steps) -> None:
         if not steps.jobs.has_begun("load"):
             _require_database(steps)
         _load(steps)
+
+
+def _require_lost(steps: Steps) -> None:
+    """A home that has returned has newer data than the backup."""
+    control = steps.context.store.read()[0]
+    ready = (node for node in nodes.read(steps.engine) if node.state == "ready")
+    housed = {volume for node in ready for volume in list_housed(control, node.id, node.labels)}
+    if not steps.run.get("switching") and housed.intersection(steps.run["relocation"]["homes"]):
+        fix = "check its data; to overwrite it all the same, run the same command again"
+        raise AgentError("its home has returned, and keeps its data", fix=fix, code="refused")
 
 
 def _is_new(steps: Steps) -> bool:

@@ -7,6 +7,7 @@ cannot undo the work of one that knows newer homes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from functools import partial
 from typing import Any
 
 from bootstrap.agent.context import Context
@@ -27,7 +28,7 @@ from bootstrap.agent.swarm.services import Service, list_services
 from bootstrap.agent.swarm.specs import template_of, with_pins
 from bootstrap.agent.swarm.tasks import read_node_tasks
 
-from .running import measure_stop
+from .running import ask_resident, measure_stop, read_received
 
 _APPLY_TIMEOUT = 120.0  # seconds
 _RECONNECT_TIME = 60.0  # seconds in which a node that has returned learns which of its tasks must stop
@@ -48,13 +49,13 @@ def apply_homes(context: Context) -> None:
     end = context.clock.now() + _APPLY_TIMEOUT
     while left := nodes.ask_leader(context.clock, lambda: align(context)):
         if context.clock.now() >= end:
-            what = f"cannot pin the services to their homes, because these keep changing: {', '.join(left)}"
+            what = f"cannot pin the services to their homes, because these are still changing: {', '.join(left)}"
             raise AgentError(what, fix="run the same command again", code="change_in_flight")
         context.clock.sleep(0.5)
 
 
 def align(context: Context) -> list[str]:
-    """Write the labels, and then the pins, which so restart no task. Returns the nodes or services that are left."""
+    """Write the labels, and then the pins, which so restart no task. Returns the volumes and services that are left."""
     all_nodes = nodes.read(context.engine)
     services = list_services(context.engine)
     control = rules.read_existing(context.store)
@@ -63,8 +64,11 @@ def align(context: Context) -> list[str]:
     spared = {volume for spec in specs for volume in list_pinned(template_of(spec).constraints)} - control[
         "homes"
     ].keys()
-    left = [node.hostname for node in all_nodes if not _label(context, control, node, spared)]
-    return left or _pin(context, control["homes"], services)
+    left: set[str] = set()
+    for node in all_nodes:
+        wanted = _list_wanted(control, node) | (list_labelled(node.labels) & spared)
+        left |= _label(context, node, wanted, services)
+    return [*sorted(left), *_pin(context, control["homes"].keys() - left, services)]
 
 
 def _list_wanted(control: Control, node: Node) -> set[str]:
@@ -72,37 +76,49 @@ def _list_wanted(control: Control, node: Node) -> set[str]:
     return set() if node.state == "down" else list_housed(control, node.id, node.labels)
 
 
-def _label(context: Context, control: Control, node: Node, spared: set[str]) -> bool:
-    """Returns whether the node has the right labels now."""
+def _label(context: Context, node: Node, wanted: set[str], services: list[Service]) -> set[str]:
+    """Returns the volumes whose labels are still wrong."""
     present = list_labelled(node.labels)
-    wanted = _list_wanted(control, node) | (present & spared)
-    delayed = (wanted - present) & _list_stopping(context, node) if wanted - present else set()
-
-    def edit(spec: dict[str, Any]) -> None:
-        others = {key: value for key, value in (spec.get("Labels") or {}).items() if not key.startswith(LABEL_HOME)}
-        spec["Labels"] = {**others, **{LABEL_HOME + volume: "true" for volume in wanted - delayed}}
-
+    delayed = {volume for volume in wanted - present if _may_be_in_use(context, node, volume, services)}
     if wanted - delayed != present:
         try:
-            nodes.change(context.engine, node.id, edit, version=node.version)
+            nodes.change(context.engine, node.id, partial(set_labels, wanted - delayed), version=node.version)
         except EngineError as error:
             if error.kind not in ("out_of_sequence", "not_found"):
                 raise
-            return False
+            return wanted ^ present
         log(f"{node.hostname} accepts the services of: {', '.join(sorted(wanted - delayed)) or 'no volume'}")
-    return not delayed
+    return delayed
 
 
-def _list_stopping(context: Context, node: Node) -> set[str]:
-    """The volumes to which tasks still write that swarm has given up."""
-    waited = context.clock.wall() - parse_time(node.changed) if node.changed else 0.0
-    return {
-        volume
-        for task in read_node_tasks(context.engine, node.id)
-        if task.state in ("starting", "running") and not task.is_active
-        if waited < measure_stop(task.template) + _RECONNECT_TIME
-        for volume in list_written(task.template)
+def set_labels(volumes: Iterable[str], spec: dict[str, Any]) -> None:
+    """Edit the spec of a node."""
+    others = {key: value for key, value in (spec.get("Labels") or {}).items() if not key.startswith(LABEL_HOME)}
+    spec["Labels"] = {**others, **{LABEL_HOME + volume: "true" for volume in volumes}}
+
+
+def _may_be_in_use(context: Context, node: Node, volume: str, services: list[Service]) -> bool:
+    """Whether waiting services could meet a container that swarm has given up, or that a recovered swarm does not know.
+
+    Swarm waits for neither. Without a report of the node, only the end of their grace period suggests that they are gone.
+    """
+    waiting = [service.template for service in services if volume in list_pinned(service.template.constraints)]
+    if not waiting or node.state != "ready":
+        return bool(waiting)
+    overdue = (
+        context.clock.wall() - (parse_time(node.changed) if node.changed else 0.0) - max(map(measure_stop, waiting))
+    )
+    if overdue >= _RECONNECT_TIME:
+        return False
+    tasks = read_node_tasks(context.engine, node.id)
+    reported = (read_received if INBOX.get(node.id) else ask_resident)(context, node.id)
+    running = {*reported["services"], *(task.id for task in tasks if task.state in ("starting", "running"))}
+    harmless = {
+        task.id
+        for task in tasks
+        if (task.is_active and not task.has_ended) or volume not in list_written(task.template)
     }
+    return bool(running - harmless) or (reported["age_s"] is None and overdue < 0)
 
 
 def _pin(context: Context, homed: Collection[str], services: Iterable[Service]) -> list[str]:

@@ -63,7 +63,7 @@ def restore(context: Context, content: bytes, key: str = "", volumes: States | N
         recover.note_down(context, restoring=True)
         place(context.swarm_dir, archive)
         recover.create_cluster(context, me, key)
-        correct_homes(context, volumes)
+        correct_homes(context, volumes, is_backup=True)
         if isinstance(context.store, SwarmStore):
             _renew_control(context, control, me, described["node_id"])
         recover.note_down(context, restoring=False)

@@ -95,9 +95,15 @@ def refuse_occupied(places: Places, place: Place, volumes: Collection[str]) -> B
         fix = "run the same command again; `bootstrap doctor FILE` checks the node"
         return _refuse(volumes, f"{place.name} does not say which volumes it has", fix)
     kind = "another copy" if FILLED in states.values() else f"a copy that is {next(iter(states.values()))}"
-    remove = f"bootstrap ssh FILE {place.name} -- docker volume rm {' '.join(states)}"
+    remove = format_removal(place.name, states)
     fix = f"use another node, or delete that copy with `{remove}` if you do not need it"
     return _refuse(states, f"{place.name} has {kind}, which is neither used nor overwritten", fix)
+
+
+def format_removal(node: str, volumes: Collection[str]) -> str:
+    """The command that deletes volumes. The containers of ended tasks would keep Docker from doing so."""
+    filters = " ".join(f"-f volume={volume}" for volume in volumes)
+    return f"bootstrap ssh FILE {node} -- 'docker ps -aq {filters} | xargs -r docker rm; docker volume rm {' '.join(volumes)}'"
 
 
 def _refuse(volumes: Collection[str], what: str, fix: str) -> BootstrapError:

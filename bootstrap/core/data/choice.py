@@ -69,19 +69,25 @@ class _Chooser:
     def _find_data(self, group: Group, volume: str) -> Place | None:
         if volume not in self._homes:
             return self._find_first_home(group, volume)
-        return self._places.find_home(volume) or self._find_again(volume)
+        return self._places.find_home(volume) or self._find_again(group, volume)
 
-    def _find_again(self, volume: str) -> Place | None:
-        """The home whose machine has joined again, or to which the data was moved after the state of a recovered swarm."""
+    def _find_again(self, group: Group, volume: str) -> Place | None:
+        """The home whose machine has joined again with the volume, or that a recovery could not confirm."""
         home = self._homes[volume]
         place = next((place for place in self._places.by_node.values() if place.machine.id == home["id"]), None)
         state = self._places.read_state(place, volume) if place else None
-        if place and state in {EMPTY, FILLED}:
-            created = self._survey.copies[home["id"]][volume]["created"]
-            joined = place.node["joined_at"]
-            return place if not home["node"] or not joined or created < parse_time(joined) else None
-        successors = self._list_copies(volume, FILLED) if state == RETIRED else []
-        return successors[0] if len(successors) == 1 else None
+        if place and not home["node"] and state in {FILLED, RETIRED}:
+            return self._find_after_recovery(group, volume)
+        if place is None or state not in {EMPTY, FILLED}:
+            return None
+        created = self._survey.copies[home["id"]][volume]["created"]
+        joined = place.node["joined_at"]
+        return place if not home["node"] or not joined or created < parse_time(joined) else None
+
+    def _find_after_recovery(self, group: Group, volume: str) -> Place | None:
+        """The data may have moved since the recovered state, also to a host that is silent now."""
+        holders = [] if self._unseen or self._list_copies(volume, None) else self._list_copies(volume, FILLED)
+        return next(iter(self._narrow(group, volume, holders, is_live=False) if len(holders) > 1 else holders), None)
 
     def _list_copies(self, volume: str, *states: str | None) -> list[Place]:
         return [place for place in self._places.by_node.values() if self._places.read_state(place, volume) in states]
@@ -127,7 +133,7 @@ class _Chooser:
 
     def _choose_new(self, group: Group, volumes: Sequence[str], absent: Sequence[str]) -> Place | None:
         """None if machines must join first. A node on which the services have other data is preferred."""
-        if absent:
+        if absent and not all(self._is_named(group, volume) for volume in volumes):
             raise advice.refuse_absent(volumes[0], absent[0], self._homes[absent[0]])
         advice.require_disk(self._survey.cluster, group)
         possible = self._places.list_empty(group, volumes) or self._places.list_empty(group, volumes, [FILLED])

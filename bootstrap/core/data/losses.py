@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from bootstrap.agent.data_guard import Data, Fate, Loss, Step, find_losses
 from bootstrap.agent.health import Note, shorten_list
-from bootstrap.core.data.advice import advise_move
+from bootstrap.core.data.advice import advise_move, format_removal
 from bootstrap.core.data.places import Places, form_groups
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.errors import BootstrapError
@@ -42,7 +42,8 @@ def judge_step(survey: DataSurvey, step: Step, all_data: Iterable[Data] | None =
     """Without the guard, a manager's error is only a note, because a command must still work in a damaged cluster."""
     is_harmless = not (step.disks or step.volumes or step.stacks) and set(step.machines.values()) <= {Fate.STAYS}
     try:
-        losses = find_losses(survey.list_data() if all_data is None else all_data, step, survey.cluster.given_up)
+        known = survey.list_data() if all_data is None else list(all_data)
+        losses = find_losses([*survey.list_other_copies(step, known), *known], step, survey.cluster.given_up)
     except BootstrapError as error:
         if survey.is_guarded and not is_harmless:
             raise
@@ -78,11 +79,24 @@ def _advise(survey: DataSurvey, step: Step, loss: Loss) -> str:
     rename = f"write `name: {volume}` in the volume's declaration"
     if loss.fate is Fate.REMOVED:
         stack = min(set(loss.data.services.values()).intersection(step.stacks))
-        keeps = f"after a rename, {rename}, so that the new stack gets the data"
-        keeps = keeps if volume in step.volumes else "the other stacks keep the data"
+        if volume not in step.volumes:
+            return f"add --give-up {stack} to remove it; the volume keeps its data for the other stacks that mount it"
+        keeps = f"after a rename, first {rename}, so that the new stack gets the data"
         return f"list stack {stack} again, or add --give-up {stack} to remove it; {keeps}"
     if loss.fate is Fate.UNUSED:
-        return f"mount it again; after a rename, {rename}; {give_up}"
+        keeps = "remove its `x-per-node`" if volume in survey.per_node else f"mount it again; after a rename, {rename}"
+        return f"{keeps}; {give_up}"
+    return _advise_on_machine(survey, step, loss.data, give_up)
+
+
+def _advise_on_machine(survey: DataSurvey, step: Step, data: Data, give_up: str) -> str:
+    volume = data.name
+    home = survey.control["homes"].get(volume)
+    if home and home["id"] != data.instance and home["name"] != data.disk:
+        remove = format_removal(data.place, [volume])
+        return f"this is another copy than that of its home; save the files that you need, then run `{remove}`"
+    if home and not ((node := survey.find_home(volume)) and node["state"] == "ready"):
+        return f"to keep it, start that machine, or restore it elsewhere, as `bootstrap status FILE` shows; {give_up}"
     groups = form_groups(user for stack in survey.cluster.stacks for user in stack.users)
     if group := next((group for group in groups if volume in group.volumes), None):
         return f"to keep it, {advise_move(Places(survey, step), volume, group)}; {give_up}"

@@ -9,7 +9,7 @@ from functools import cached_property
 from bootstrap.agent.data_guard import Fate, Step
 from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.control import Home
-from bootstrap.agent.protocol.homes import EMPTY, FILLED, LOCAL, RETIRED, User
+from bootstrap.agent.protocol.homes import EMPTY, LOCAL, User
 from bootstrap.agent.protocol.names import LABEL_POOL, LABEL_POOL_KEYS
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.data.survey import DataSurvey
@@ -96,11 +96,7 @@ class Places:
         copies = self.survey.copies.get(place.machine.id)
         if copies is None or volume not in copies:
             return None if copies is None else ""
-        home = self.survey.control["homes"].get(volume)
-        is_former = home is not None and not home["retired"].keys().isdisjoint(
-            {place.machine.id, self._find_disk(place)}
-        )
-        return RETIRED if is_former and copies[volume]["state"] == FILLED else copies[volume]["state"]
+        return self.survey.judge_copy(place.machine, volume, copies[volume])
 
     def list_suited(self, group: Group) -> list[Place]:
         """The places that can become the group's home, the best first."""
@@ -114,19 +110,17 @@ class Places:
         suited = self.list_suited(group)
         return [place for place in suited if all(self.read_state(place, volume) in allowed for volume in volumes)]
 
-    def _rank(self, place: Place) -> tuple[bool, bool, bool, int, str]:
-        """Pools with data come first, and those that can shrink last. A pool loses its highest numbers first."""
+    def _rank(self, place: Place) -> tuple[bool, bool, bool, bool, int, str]:
+        """Pools with data come first, and machines that may soon be deleted last. A pool loses its highest numbers first."""
         pool = self.survey.cluster.pool(place.machine.pool)
         has_data = bool(pool and pool.data)
         is_fixed = bool(pool and pool.size.fixed)
-        return not has_data, not is_fixed, place.node["role"] == "manager", len(place.name), place.name
-
-    def _find_disk(self, place: Place) -> str:
-        return self.survey.control["disks"].get(place.machine.disk, {}).get("id", "")
+        is_old = not (has_data or self.survey.cluster.by_hosts) and place.name in self.survey.outdated
+        return not has_data, is_old, not is_fixed, place.node["role"] == "manager", len(place.name), place.name
 
     def describe_home(self, place: Place, group: Group, volume: str) -> Home:
         """The record for a volume of the group in this place."""
-        disk = self._find_disk(place) if group.volumes[volume] == LOCAL else ""
+        disk = self.survey.find_disk(place.machine) if group.volumes[volume] == LOCAL else ""
         key = disk or place.machine.id
         old = self.survey.control["homes"].get(volume)
         former = {**old["retired"], old["id"]: old["name"]} if old else {}
@@ -149,13 +143,14 @@ def _describe(survey: DataSurvey, step: Step, node: NodeStatus) -> Place:
     is_active = availability == Availability.ACTIVE
     is_deleted = step.machines.get(machine.id, Fate.STAYS) is not Fate.STAYS or machine.state == "terminating"
     is_ready = node["state"] == "ready" and LABEL_POOL in node["labels"] and machine.state == "running"
+    is_temporary = machine.hostname in survey.changing_disks or _may_be_additional(survey, machine)
     return Place(
         node,
         machine,
         facts,
         is_closing=node["availability"] == Availability.ACTIVE and not is_active,
         is_leaving=machine.disk in step.disks if machine.disk else is_deleted,
-        is_open=is_ready and is_active and not is_deleted and not _may_be_additional(survey, machine),
+        is_open=is_ready and is_active and not is_deleted and not is_temporary,
     )
 
 

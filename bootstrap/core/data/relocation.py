@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from bootstrap.agent.data_guard import Step
 from bootstrap.agent.health import shorten_list
@@ -15,6 +15,8 @@ from bootstrap.core.data.places import Group, Place, Places, form_groups
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.data.users import list_wanted
 from bootstrap.errors import BootstrapError
+from bootstrap.model.backups import DATABASE_FOLDERS
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 
 
@@ -53,8 +55,13 @@ def plan_move(survey: DataSurvey, group: Group, node: NodeStatus) -> Relocation 
     _require_active(source.node)
     _require_active(node)
     if target is None or not target.is_open:
-        fix = "choose another node, or complete the present changes with `bootstrap up FILE`"
-        raise BootstrapError("it is leaving, or will accept no tasks", where=node["hostname"], fix=fix, code="no_node")
+        fix = "choose another node, or complete the present changes with `bootstrap up FILE` and `bootstrap roll FILE`"
+        raise BootstrapError(
+            "its machine or disk is about to be replaced, or it will accept no tasks",
+            where=node["hostname"],
+            fix=fix,
+            code="no_node",
+        )
     _require_suited(survey, group, target)
     _refuse_others(survey, group, source)
     if target not in places.list_empty(group, group.volumes, [INCOMPLETE]):
@@ -119,13 +126,22 @@ def plan_rescue(survey: DataSurvey, name: str) -> Relocation | None:
     lost = [key for key in group.volumes if key not in up and name in (group.list_services(key) if is_dump else [key])]
     if not lost:
         return None
-    for volume in (volume for volume in lost if is_dump and volume in items and len(group.list_services(volume)) > 1):
-        what = f"other services would find the lost volume {volume} empty"
-        raise BootstrapError(what, where=name, fix=f"first run `bootstrap restore FILE {volume}`", code=advice.NO_HOME)
+    if is_dump and len(lost) > 1:
+        _refuse_other_volumes(survey.cluster, name, lost, items)
     possible = [place for place in places.list_empty(group, lost, [INCOMPLETE]) if not up or place in up.values()]
     if not possible:
         raise advice.refuse_homeless(places, group, lost, up.values())
     return _describe(places, group, lost, possible[0])
+
+
+def _refuse_other_volumes(cluster: Cluster, service: str, lost: Sequence[str], items: Collection[str]) -> None:
+    """A dump fills only the database's own volume, but the database starts only when all its volumes have a home."""
+    mounts = {f"{stack.name}_{name}": paths for stack in cluster.stacks for name, paths in stack.mounts.items()}
+    paths = mounts.get(service, {})
+    other = min(lost, key=lambda volume: (f"{paths.get(volume)}/".startswith(DATABASE_FOLDERS), volume not in items))
+    command = f"restore FILE {other}" if other in items else f"up FILE --give-up {other}"
+    what = f"its volume {other} is lost too, and the dump fills only one volume"
+    raise BootstrapError(what, where=service, fix=f"first run `bootstrap {command}`", code=advice.NO_HOME)
 
 
 def _describe(places: Places, group: Group, volumes: Collection[str], target: Place) -> Relocation:

@@ -6,14 +6,27 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from bootstrap.agent.data_guard import Data, list_homes
+from bootstrap.agent.data_guard import Data, Fate, Step, list_homes
 from bootstrap.agent.health.status import describe_nodes
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, is_strict
-from bootstrap.agent.protocol.homes import LOCAL, ON_NODE, REMOTE, Copy, Mounted, Use, User, has_disk, is_home
+from bootstrap.agent.protocol.homes import (
+    FILLED,
+    LOCAL,
+    ON_NODE,
+    REMOTE,
+    RETIRED,
+    Copy,
+    Mounted,
+    Use,
+    User,
+    has_disk,
+    is_home,
+)
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance, Provider
+from bootstrap.providers.disks import HasDataDisks, with_former_disks
 from bootstrap.swarm.homes import ask_copies
 from bootstrap.swarm.view import View
 
@@ -108,6 +121,40 @@ class DataSurvey:
         return [
             data._replace(is_protected=False) if data.instance in leaving and not data.disk else data for data in found
         ]
+
+    def list_other_copies(self, step: Step, known: Sequence[Data]) -> Iterator[Data]:
+        """The files of protected volumes that only the machines of a step know of, such as from before the homes."""
+        everywhere = {source for user in self.mounted["users"] if user["is_global"] for source in user["mounts"]}
+        protected = {data.name: data for data in known if data.is_protected and data.name not in everywhere}
+        seen = {(data.name, data.instance) for data in known}
+        leaving = [self.machines[key] for key, fate in step.machines.items() if fate is not Fate.STAYS and protected]
+        for instance, copies in ask_copies(self.provider, leaving).items():  # no machine that is terminating
+            machine = self.machines[instance]
+            for volume in sorted(copies.keys() & protected):
+                if (volume, instance) not in seen and self.judge_copy(machine, volume, copies[volume]) == FILLED:
+                    yield protected[volume]._replace(place=machine.hostname, instance=instance, disk=machine.disk)
+
+    def judge_copy(self, machine: Instance, volume: str, copy: Copy) -> str:
+        """Its state. A former home that could not get its mark counts as retired too."""
+        retired = self.control["homes"][volume]["retired"] if volume in self.control["homes"] else {}
+        is_former = machine.id in retired or self.find_disk(machine) in retired
+        return RETIRED if is_former and copy["state"] == FILLED else copy["state"]
+
+    def find_disk(self, machine: Instance) -> str:
+        """The ID of its data disk, or ""."""
+        return self.control["disks"].get(machine.disk, {}).get("id", "")
+
+    @cached_property
+    def outdated(self) -> set[str]:
+        """The hostnames of the machines that `roll` would renew."""
+        return {machine.name for machine in self.provider.outdated()}
+
+    @cached_property
+    def changing_disks(self) -> set[str]:
+        """The hostnames of the machines whose successor gets another disk."""
+        if not (self.control["disks"] and isinstance(self.provider, HasDataDisks)):
+            return set()
+        return {machine.name for machine in with_former_disks(self.provider.disks(), self.instances)}
 
     def _add_machine(self, data: Data) -> Data:
         if not has_disk(self.control, self.control["homes"][data.name]):

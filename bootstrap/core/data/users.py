@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from bootstrap.agent.protocol.homes import ON_NODE, User
 from bootstrap.core.data.survey import DataSurvey
+from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Change, Plan
 from bootstrap.swarm.stack import SwarmStack
 
@@ -38,20 +39,30 @@ def _with_real_kinds(survey: DataSurvey, user: User) -> User:
     return {**user, "mounts": mounts, "pinned": [volume for volume in user["pinned"] if mounts.get(volume) in ON_NODE]}
 
 
-def _list_dropped(survey: DataSurvey, wanted: Sequence[User]) -> Iterator[tuple[User, str, bool]]:
-    """Each service of ours with a volume or folder that it loses, and whether it gets a new one."""
+def _list_dropped(survey: DataSurvey, wanted: Sequence[User]) -> Iterator[tuple[User, str]]:
+    """Each service of ours with a volume or folder that it loses."""
     mounts = {user["name"]: user["mounts"] for user in wanted}
     for user in (user for user in survey.mounted["users"] if user["stack"] in survey.own_stacks):
-        after = mounts.get(user["name"], {})
-        for source in sorted(user["mounts"].keys() - after.keys()):
-            yield user, source, bool(after.keys() - user["mounts"].keys())
+        yield from ((user, source) for source in sorted(user["mounts"].keys() - mounts.get(user["name"], {}).keys()))
+
+
+def _count_replicas(cluster: Cluster) -> dict[str, int | None]:
+    """Of each service in the files; None unless it is replicated."""
+    stacks = ((stack, name) for stack in cluster.stacks for name in stack.images)
+    return {
+        f"{stack.name}_{name}": stack.replicas[name][0] if name in stack.replicas else None for stack, name in stacks
+    }
 
 
 def find_former(survey: DataSurvey, wanted: Sequence[User]) -> dict[str, list[str]]:
-    """By volume or folder, the services that write to it and lose it."""
+    """By volume or folder, the services that must end before another one writes to it.
+
+    One that stays with several tasks shares its files already, so it keeps its ordinary update.
+    """
+    replicas = _count_replicas(survey.cluster)
     former: dict[str, list[str]] = {}
-    for user, source, _ in _list_dropped(survey, wanted):
-        if source in user["written"]:
+    for user, source in _list_dropped(survey, wanted):
+        if source in user["written"] and replicas.get(user["name"], 1) == 1:
             former.setdefault(source, []).append(user["name"])
     return former
 
@@ -59,16 +70,20 @@ def find_former(survey: DataSurvey, wanted: Sequence[User]) -> dict[str, list[st
 def find_unused(survey: DataSurvey, wanted: Sequence[User]) -> set[str]:
     """The volumes and folders that are left behind.
 
-    Another service, such as one for backups, can still mount a database's old volume. So a volume also counts if it loses
-    its last writer, or if a writer exchanges it for another one and has no successor.
+    Another service, such as one for backups, can still mount a database's old volume. So a volume also counts if it gets no
+    new writer in place of one that runs on without it, or that is removed while its stack gets a new volume.
     """
     mounted = {source for user in wanted for source in user["mounts"]}
-    writers = {(user["name"], source) for user in wanted for source in user["written"]}
     before = {(user["name"], source) for user in survey.mounted["users"] for source in user["written"]}
-    written = {source for _, source in writers}
-    inherited = {source for _, source in writers - before}
+    inherited = {source for user in wanted for source in user["written"] if (user["name"], source) not in before}
+    known = {source for user in survey.mounted["users"] for source in user["mounts"]}
+    gaining = {user["stack"] for user in wanted if user["mounts"].keys() - known}
+    staying = _count_replicas(survey.cluster)
+
+    def is_abandoned(user: User, source: str) -> bool:
+        continues = user["name"] in staying or user["stack"] in gaining
+        return continues and source in user["written"] and source not in inherited
+
     return {
-        source
-        for user, source, gains in _list_dropped(survey, wanted)
-        if source not in mounted or (source in user["written"] and source not in (inherited if gains else written))
+        source for user, source in _list_dropped(survey, wanted) if source not in mounted or is_abandoned(user, source)
     }

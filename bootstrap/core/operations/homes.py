@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from bootstrap.agent.data_guard import Fate, Step
-from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.agent.protocol.control import NO_CONTROL, is_strict
 from bootstrap.core.data.losses import judge_step
-from bootstrap.core.data.steps import describe_shrinking
+from bootstrap.core.data.steps import describe_fewer_places, describe_plan, describe_shrinking
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.events import Event, Note
 from bootstrap.core.health.interruptions import interruption_notes
@@ -28,12 +28,24 @@ def guard_machines(session: Session, instances: Iterable[str], fate: Fate) -> li
 def guard_shrinking(session: Session, pool: Pool, size: int) -> list[str]:
     """The same, and the interrupted services, for the machines that a pool loses with this size."""
     control = session.provider.control() or NO_CONTROL
-    step = describe_shrinking(session.cluster, control, session.provider.instances(), pool, size)
+    if session.cluster.outline.on_cloud:
+        step = describe_shrinking(control, session.provider.instances(), pool, size)
+    else:
+        step = describe_fewer_places(session.provider, pool, size)
     if not step.machines or not control["swarm_id"]:
         return []
     survey = session.survey_data()
     notes = interruption_notes(survey.view, survey.nodes, step, Plan(session.cluster.name)) if survey.view else ()
     return [*_guard(survey, step), *(f"{note.node}: {note.message}" for note in notes)]
+
+
+def guard_pool(session: Session, pool: str) -> None:
+    """For a command that also applies the inventory's changes to a pool. BootstrapError if these would lose data."""
+    control = session.provider.control() or NO_CONTROL
+    if control["swarm_id"] and is_strict(max(control["inventory_version"], session.cluster.version)):
+        survey = session.survey_data()
+        step = describe_plan(session.cluster, control, survey.instances, survey.nodes, session.plan_up())
+        _guard(survey, Step({key: fate for key, fate in step.machines.items() if survey.machines[key].pool == pool}))
 
 
 def _guard(survey: DataSurvey, step: Step) -> list[str]:

@@ -37,7 +37,7 @@ def restore_backup(session: Session, console: Console, prompts: Prompts, source:
         console.say("asking all managers whether one of them still has the swarm's data")
         check_loss(session, backup)
         warning = f"the backup was made at {backup.described['created']}: all later changes of the swarm are lost"
-        warning += ", and tasks that are newer than the backup restart"
+        warning += ", and tasks that are newer than the backup restart, as do those with a home"
         old = "; the old managers must never start again with their present disks" if session.cluster.by_hosts else ""
         prompts.confirm(f"new managers will continue the swarm; {warning}{old}")
         console.start_progress()

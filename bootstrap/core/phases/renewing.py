@@ -11,8 +11,9 @@ from bootstrap.core.operations.roll import NEW_MACHINES, Renewer, Step, plan_rol
 from bootstrap.core.operations.successors import describe_absence
 from bootstrap.core.operations.tasks import list_closed_ports, list_interruptions, spread_after
 from bootstrap.core.phases.console import Console
+from bootstrap.core.plan.homes import refuse_new_homes
 from bootstrap.core.session import Session
-from bootstrap.errors import UsageError
+from bootstrap.errors import UsageError, require_possible
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Instance
@@ -39,6 +40,7 @@ def guard_outdated(session: Session, plan: Plan, pool: str | None, renewer: Rene
     if renewer is NEW_MACHINES and not plan.unknown:
         instances = [member.instance.id for member in renewer.find(session, pool) if member.instance]
         guard_machines(session, instances, Fate.DELETED)
+        require_possible(refuse_new_homes(plan, instances, session.cluster.given_up))
 
 
 def renew_outdated(

@@ -11,7 +11,7 @@ from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.core.data.steps import fate_of_replaced
 from bootstrap.core.events import Event
 from bootstrap.core.lookup import find_member_to_change, refuse_unknown
-from bootstrap.core.operations.homes import rehome
+from bootstrap.core.operations.homes import guard_pool, rehome
 from bootstrap.core.operations.remove import Member, guard_removal
 from bootstrap.core.operations.replace import replace
 from bootstrap.core.operations.roll import keep_availability
@@ -25,6 +25,7 @@ from bootstrap.core.operations.tasks import list_interruptions, spread_after
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, InterruptedRun
+from bootstrap.model.cluster import MANAGERS
 
 
 class Replacement(NamedTuple):
@@ -49,6 +50,8 @@ def replace_node(session: Session, console: Console, word: str, *, file: Path) -
         old = predecessor or (member.instance.id if member.instance else None)
         pool = member.instance.pool if member.instance else find_enlarged_pool(session, member)
         known = {machine.id for machine in session.provider.instances()}
+        if member.manager:
+            guard_pool(session, MANAGERS)
         kept = f"{member.name}: has already replaced {predecessor} and stays; the additional machine is removed"
         lines = [kept] if predecessor else _describe(session, member, enlarges=enlarges)
         console.explain("\n".join(lines))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.checkpoint import reach
-from bootstrap.core.operations.homes import guard_shrinking, rehome
+from bootstrap.core.operations.homes import guard_pool, guard_shrinking, rehome
 from bootstrap.core.operations.remove import require_known
 from bootstrap.core.operations.successors import end_enlargement, read_enlarged
 from bootstrap.core.phases.confirming import confirm_plan, make_plan
@@ -26,6 +26,7 @@ def scale_group(session: Session, console: Console, pool: Pool, size: int, *, wa
     _check_bounds(pool, size)
     with session.locked(f"scale {pool.name}={size}", console.lock_timeout):
         _require_manager(session, session.plan_up)  # a plan that is refused must not leave a changed size
+        guard_pool(session, pool.name)
         warnings = guard_shrinking(session, pool, size)
         if pool.name in read_enlarged(session):  # else the next `up` would reduce the new size
             console.start_progress()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from bootstrap.agent.data_guard import Data, Fate, Step, describe_data, is_given_up
+from bootstrap.agent.data_guard import Data, Fate, Step, describe_data, find_losses, is_given_up
 from bootstrap.agent.health import Note, shorten_list
 from bootstrap.agent.protocol.constraints import all_hold
 from bootstrap.agent.protocol.control import FORMED, Home
@@ -37,7 +37,8 @@ def with_homes(plan: Plan, survey: DataSurvey) -> Plan:
         return replace(plan, refusals=(*plan.refusals, *moving))
     has_stacks = any(change.resource.kind == "stack" for change in plan.changes)
     is_converted = cluster.version > survey.control["inventory_version"]
-    if has_stacks or is_converted or (plan and survey.control["homes"]) or needs_homes(survey):
+    may_displace = bool(plan) and (bool(survey.control["homes"]) or any(stack.users for stack in cluster.stacks))
+    if has_stacks or is_converted or may_displace or needs_homes(survey):
         return _plan_data(plan, survey, step)
     return _with_verdict(plan, survey, step) if step.machines else plan
 
@@ -67,7 +68,7 @@ def _plan_data(plan: Plan, survey: DataSurvey, step: Step) -> Plan:
         return _with_verdict(replace(plan, changes=changes), survey, step._replace(volumes=volumes))
     choice = choose_homes(places, form_groups(wanted))
     changed = _list_changed(survey, plan, wanted, choice)
-    ended = {volume for volume, home in changed.items() if home is None} - survey.per_node
+    ended = {volume for volume, home in changed.items() if home is None}
     volumes = dict.fromkeys(choice.displaced, Fate.DISPLACED) | dict.fromkeys(unused | ended, Fate.UNUSED)
     version = survey.control["inventory_version"] if _awaits_deployed(survey, choice) else survey.cluster.version
     plan = replace(
@@ -91,12 +92,16 @@ def _with_verdict(plan: Plan, survey: DataSurvey, step: Step, all_data: Sequence
 
 
 def _list_data(places: Places, choice: Choice, ended: Collection[str]) -> Iterator[Data]:
-    """The data with that which the machines have shown, and without the homes of volumes that were never created."""
+    """The data with that which the machines have shown, and without the homes of volumes that were never created.
+
+    A volume also belongs to the stacks that take it over, so the name of a removed stack does not give it up.
+    """
     survey = places.survey
     for data in survey.list_data():
         place = places.find_home(data.name) if data.name in ended else None
         if place is None or places.read_state(place, data.name) != "":
-            yield data
+            successors = choice.homes[data.name]["services"] if data.name in choice.homes else {}
+            yield data._replace(services={**data.services, **successors})
     for volume, home in choice.homes.items():
         if volume not in survey.control["homes"] and not survey.uses.get(volume):
             yield describe_data(volume, home)
@@ -168,7 +173,7 @@ def _describe_field(volume: str, old: Home | None, new: Home | None) -> FieldCha
 def _note_copies(choice: Choice) -> Iterator[Note]:
     for volume, names in choice.unused_copies.items():
         message = f"another copy of volume {volume} is left behind on {shorten_list(sorted(names))}"
-        yield Note("volume_left", None, message, "save its files if you need them, since only the home is protected")
+        yield Note("volume_left", None, message, "no service will use it; save its files if you need them")
 
 
 def _refuse_version(survey: DataSurvey) -> BootstrapError:
@@ -197,6 +202,20 @@ def _refuse_unseen(survey: DataSurvey, step: Step) -> Iterator[BootstrapError]:
 
 def find_homes(plan: Plan) -> Homes | None:
     return next((change.resource for change in plan.changes if isinstance(change.resource, Homes)), None)
+
+
+def refuse_new_homes(plan: Plan, instances: Collection[str], given_up: Collection[str]) -> list[BootstrapError]:
+    """For a plan after which these machines are deleted."""
+    homes = find_homes(plan)
+    planned = [describe_data(volume, home) for volume, home in (homes.changed.items() if homes else ()) if home]
+    fix = "first run `bootstrap roll FILE` without the new volume, or add a pool with `data`"
+    return [
+        BootstrapError(
+            f"its home would be {data.place}, which is outdated", where=f"volume {data.name}", fix=fix, code=NO_HOME
+        )
+        for data, _, is_refused in find_losses(planned, Step(dict.fromkeys(instances, Fate.DELETED)), given_up)
+        if is_refused
+    ]
 
 
 def refuse_undecided(plan: Plan) -> list[BootstrapError]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 
 from bootstrap.agent.protocol.homes import DEVICE
 from bootstrap.inventory.compose.autoscale import find_limits
@@ -13,6 +14,7 @@ from bootstrap.inventory.compose.schema import PER_NODE
 from bootstrap.inventory.compose.updates import is_database
 from bootstrap.inventory.compose.volumes import classify, find_volume, list_local
 from bootstrap.inventory.redaction import quoted
+from bootstrap.model.backups import DATABASE_FOLDERS
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.data_pools import advise_disk
 
@@ -27,6 +29,34 @@ def check_homes(stack: Merged, cluster: Cluster) -> None:
                 _check_name(mount, stack)
             _check_replicas(service, mounts)
             _check_disk(service, mounts, stack, cluster)
+
+
+def check_shared_databases(stacks: Mapping[str, Merged]) -> None:
+    """Refuse two servers on one volume. A service with another image or command is taken for a tool, such as for backups."""
+    servers: dict[tuple[str, ...], str] = {}
+    for name, stack, service in ((name, own, service) for name, own in stacks.items() for service in own.services):
+        for mount in (mount for mount in list_local(service, stack) if _is_server(service, mount)):
+            volume = name_in_swarm(name, mount.source, find_volume(mount, stack))
+            first = servers.setdefault((volume, *_name_program(service)), f"{name}_{service.name}")
+            if first != f"{name}_{service.name}":
+                what = (
+                    f"service {first} has volume {quoted(volume)} too, and two database servers would damage its files"
+                )
+                mount.node.refuse("E190", what, "remove one of the services, or give each its own volume")
+
+
+def _is_server(service: Service, mount: Mount) -> bool:
+    is_data = f"{mount.target}/".startswith((*DATABASE_FOLDERS, "/data/")) and is_database(service, mount)
+    return is_data and not mount.read_only and service.text("deploy.replicas") != "0"
+
+
+def _name_program(service: Service) -> list[str]:
+    """Its image without the tag, and its command."""
+    nodes = (node for key in ("entrypoint", "command") if (node := service.get(key)))
+    return [
+        re.sub("[:@][^/]*$", "", service.text("image")),
+        *(word.text for node in nodes for word in node.items or [node]),
+    ]
 
 
 def _check_name(mount: Mount, stack: Merged) -> None:

@@ -12,6 +12,7 @@ from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.placement import count_nodes, uses_data_disk
 from bootstrap.inventory.compose.volumes import list_local
 from bootstrap.inventory.redaction import quoted
+from bootstrap.model.backups import DATABASE_FOLDERS
 from bootstrap.model.cluster import Cluster
 
 _CONFIGS = {"update_config": "an update", "rollback_config": "a rollback"}
@@ -19,7 +20,6 @@ _DATABASE_IMAGE = re.compile(
     r"(.*/)?(postgres(ql)?|postgis|pgvector|timescaledb(-ha)?|mysql(-server)?|mariadb|percona(-server)?|mongo(db)?|redis"
     r"|valkey|couchdb|cassandra|clickhouse(-server)?|elasticsearch|opensearch|influxdb|neo4j|cockroach|etcd)([:@][^/]*)?"
 )
-_DATABASE_FOLDERS = ("/var/lib/postgresql/", "/var/lib/mysql/", "/data/db/")
 _SETTINGS_FOLDER = "/etc/"  # its files are often mounted without `ro`, although they are only read
 _PER_TASK = re.compile(r"\{\{[^}]*\.Task\.(ID|Name)")  # templates in the name of a volume
 _PER_SLOT = re.compile(r"\{\{[^}]*\.Task\.Slot")
@@ -91,7 +91,7 @@ def _is_written(mount: Mount, volume: Node | None) -> bool:
 
 
 def is_database(service: Service, mount: Mount) -> bool:
-    return f"{mount.target}/".startswith(_DATABASE_FOLDERS) or bool(_DATABASE_IMAGE.fullmatch(service.text("image")))
+    return f"{mount.target}/".startswith(DATABASE_FOLDERS) or bool(_DATABASE_IMAGE.fullmatch(service.text("image")))
 
 
 def _has_one_writer(service: Service, volume: Node | None) -> bool:

@@ -6,6 +6,8 @@ Its scheduler obeys constraints, and otherwise takes the harmful choice. A conta
 import json
 from dataclasses import dataclass, field
 
+import pytest
+
 from bootstrap.agent.backups import scripts
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.leader import homes
@@ -252,3 +254,15 @@ def with_database(rules=(PIN,)):
     swarm.deploy(service(DB, ROWS, rules=rules, Image=DATABASE))
     swarm.clock.sleep(10)
     return swarm
+
+
+@pytest.fixture(autouse=True)
+def resident(monkeypatch):
+    """The leader knows the containers of each node. Import it into a file that uses this swarm."""
+
+    def answer(context, key):
+        own = {task["ID"]: task["Name"] for task in context.engine.containers.values() if task["NodeID"] == key}
+        return {"services": own, "age_s": 0.0}
+
+    monkeypatch.setattr(homes, "ask_resident", answer)
+    monkeypatch.setattr(homes, "read_received", answer)

@@ -8,7 +8,14 @@ import pytest
 
 from bootstrap.agent.backups import scripts
 from bootstrap.agent.errors import AgentError
-from tests.agent.backups.homes import PIN, ROWS, Volume, home, with_database
+from tests.agent.backups.homes import (
+    PIN,
+    ROWS,
+    Volume,
+    home,
+    resident,  # noqa: F401 - a fixture
+    with_database,
+)
 from tests.agent.backups.swarm import DB, item, read_job, service
 from tests.agent.backups.test_interruptions import LOST, REFUSED, UNANSWERED, interrupt
 

@@ -5,7 +5,14 @@ import pytest
 from bootstrap.agent.leader import homes
 from bootstrap.agent.protocol.names import LABEL_DISK
 from bootstrap.agent.recovery.homes import correct_homes
-from tests.agent.backups.homes import PIN, ROWS, Volume, home, with_database
+from tests.agent.backups.homes import (
+    PIN,
+    ROWS,
+    Volume,
+    home,
+    resident,  # noqa: F401 - a fixture
+    with_database,
+)
 from tests.agent.backups.swarm import service
 
 
@@ -91,3 +98,22 @@ def test_a_recovery_goes_on_if_the_homes_cannot_be_read():
     swarm.store.down = True
 
     correct_homes(swarm.context, None)
+    assert swarm.find_hosts() == ["w1"]
+
+
+def test_a_swarm_from_a_backup_waits_for_a_container_that_it_does_not_know():
+    swarm = with_database()
+    correct_homes(swarm.context, None, is_backup=True)
+    (unknown,) = swarm.containers
+    del swarm.task_of[unknown]
+
+    assert (run(swarm), list(swarm.containers)) == (["w1"], [unknown])
+    swarm.containers.clear()
+    assert run(swarm) == ["w1"]
+
+
+def test_a_backup_does_not_confirm_a_home_if_another_host_has_the_volume_too():
+    swarm = with_database()
+    correct_homes(swarm.context, {"i-w1": {ROWS: "filled"}, "i-w2": {ROWS: "filled"}}, is_backup=True)
+
+    assert run(swarm) == []

@@ -2,6 +2,9 @@ import sys
 
 import pytest
 
+from tests.agent.backups.homes import (
+    resident,  # noqa: F401 - a fixture
+)
 from tests.core.homes.shop import Shop
 
 

@@ -129,6 +129,8 @@ def test_a_conversion_restarts_no_task_and_cannot_be_undone(old):
     old.version = 1
     old.refuses(["old_inventory", "`version: 2`"])
     old.refuses(["data_guard"], "replace", WEB_2)
+    old.refuses(["another copy"], "replace", WEB_1)
+    del old.volumes(WEB_1)[ROWS]
     old.run("replace", WEB_1)
 
 

@@ -13,6 +13,7 @@ EDITS = {
     "constraint": ({"stacks": {"shop": stack(on(WEB_1))}}, f"bootstrap move FILE shop_db {WEB_1}"),
     "volume": ({"stacks": {"shop": stack(key="pgdata")}}, f"`name: {ROWS}`"),
     "mount": ({"stacks": {"shop": {"services": {"db": {"image": "app:1"}}}}}, "mount it again"),
+    "per node": ({"stacks": {"shop": stack(volume={"x-per-node": True})}}, "remove its `x-per-node`"),
     "stack": ({"stacks": {}}, "list stack shop again"),
     "pool": ({"pools": {}}, f"deleted with {WEB_2}"),
     "max": ({"pools": {"web": {**WEB, "max": 1, "desired": 1}}}, f"deleted with {WEB_2}"),
@@ -54,7 +55,7 @@ def test_no_other_command_applies_a_refused_edit(shop, words):
 def test_with_version_1_the_plan_names_the_volume_and_version_2(shop):
     deploy(shop, version=1)
     assert (shop.run("plan")["changes"], shop.homes, shop.swarm.read_constraints()) == ([], {}, [TIER])
-    for name in each_edit(shop, ["constraint", "volume", "mount", "stack", "pool", "max", "availability"]):
+    for name in each_edit(shop, ["constraint", "volume", "mount", "stack", "pool", "max", "label", "availability"]):
         notes = shop.notes()
         assert all(word in notes for word in (ROWS, WEB_2, "`version: 2`")), (name, notes)
 
@@ -221,3 +222,66 @@ def test_a_successor_does_not_start_while_the_old_container_hangs(shop, monkeypa
     shop.wait(60)
     shop.up()
     assert (shop.swarm.find_hosts("shop_postgres"), shop.swarm.harm) == ([shop.homes[ROWS]], set())
+
+
+def test_the_name_of_a_removed_stack_gives_up_no_volume_that_another_one_takes_over(shop):
+    deploy(shop)
+    shop.stacks, shop.pools = {"store": stack(volume={"name": ROWS})}, {}
+    shop.refuses([f"deleted with {WEB_2}"], "up", "--give-up", "shop")
+
+
+def test_a_pool_keeps_its_first_place_even_if_that_has_no_machine(shop):
+    deploy(shop)
+    shop.lose(WEB_1)
+    shop.refuses(GUARD, "scale", "web=1")
+
+
+def test_the_change_to_version_2_protects_a_volume_without_tasks(shop):
+    deploy(shop, version=1)
+    shop.up(shop=stack(replicas=0))
+    shop.swarm.task_of.clear()
+    shop.version, shop.pools, shop.stacks = 2, {"db": DISKS}, {"shop": stack()}
+    shop.refuses([f"deleted with {WEB_2}"])
+
+
+def test_the_rows_that_version_1_has_left_on_another_node_are_protected(shop):
+    deploy(shop, version=1)
+    shop.up(shop=stack(on(WEB_1)))
+    shop.version = 2
+    shop.up()
+    shop.refuses(["another copy", f"docker volume rm {ROWS}"], "replace", WEB_2)
+
+
+@pytest.mark.parametrize(
+    "after", [{"services": {"db": {"image": "postgres"}}, "volumes": {}}, stack(name="pg", key="pgdata")]
+)
+def test_a_tool_with_the_same_mount_does_not_hide_that_the_database_loses_it(shop, after):
+    def with_tool(files):
+        tool = {"image": "tar:1", "volumes": ["rows:/data"]}
+        return {"services": {**files["services"], "tool": tool}, "volumes": {**files["volumes"], "rows": {}}}
+
+    shop.up(shop=with_tool(stack()))
+    shop.stacks["shop"] = with_tool(after)
+    shop.refuses(GUARD)
+
+
+def test_a_new_home_avoids_the_machines_that_the_same_run_replaces(shop):
+    shop.up()
+    shop.outdate(WEB_1)
+    shop.stacks["shop"] = stack(on(WEB_1))
+    shop.refuses(["which is outdated"], "up", "--roll")
+
+
+def test_a_service_with_several_tasks_is_not_removed_when_another_one_gets_its_volume(shop):
+    def files(holder):
+        services = {name: {"image": "app:1", "deploy": {"replicas": 2}} for name in ("web", "worker")}
+        return {
+            "services": {**services, holder: {**services[holder], "volumes": ["files:/data"]}},
+            "volumes": {"files": {}},
+        }
+
+    shop.up(shop=files("web"))
+    before = shop.swarm.find_service("shop_web")["ID"]
+    shop.up(shop=files("worker"))
+
+    assert shop.swarm.find_service("shop_web")["ID"] == before

@@ -112,3 +112,34 @@ def test_a_backup_is_restored_under_the_new_name_of_its_entry(shop):
     (job,) = (job for job in shop.swarm.jobs if read_job(job)[0] == scripts.RESTORE_FILES)
     assert job["TaskTemplate"]["ContainerSpec"]["Mounts"][-1]["Target"] == f"/restore{snapshot['paths'][-1]}"
     assert set(snapshot["content"]) < set(shop.volumes(MANAGER)["shop_pgdata"].rows)
+
+
+def test_a_restore_elsewhere_fails_if_the_home_returns_meanwhile(shop, monkeypatch):
+    shop.run("backup", "--data", ROWS)
+    shop.set_power(WEB_1, is_on=False)
+    shop.settle()
+    rows, run_script = list(shop.volumes(WEB_1)[ROWS].rows), shop.swarm._run_script
+
+    def run_and_return(task, script, *more):
+        if script == scripts.CLAIM:
+            shop.set_power(WEB_1, is_on=True)
+        return run_script(task, script, *more)
+
+    monkeypatch.setattr(shop.swarm, "_run_script", run_and_return)
+
+    assert "has returned" in shop.attempt("restore", ROWS, "--confirm", "prod")["error"]["what"]
+    assert (shop.homes, shop.volumes(WEB_1)[ROWS].rows[: len(rows)]) == ({ROWS: WEB_1}, rows)
+
+
+def test_after_a_recovery_no_other_copy_becomes_the_home_while_a_node_is_silent(shop):
+    before = dict(shop.world.control["homes"][ROWS])
+    shop.volumes(MANAGER)[ROWS] = Volume([1])
+    shop.run("move", DB, WEB_2)
+    shop.world.control["homes"] = {ROWS: {**before, "node": ""}}
+    shop.world.unreachable.add(WEB_2)
+    shop.attempt("up", "--no-wait")
+    assert shop.homes == {ROWS: WEB_1}
+
+    shop.world.unreachable.clear()
+    shop.up()
+    assert shop.homes == {ROWS: WEB_2}
