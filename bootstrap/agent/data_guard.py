@@ -22,6 +22,7 @@ class Fate(Enum):
     UNUSED = auto()  # no service mounts it any more
     REMOVED = auto()  # a stack that mounts it is removed
     DISPLACED = auto()  # its services may not run on its node any more
+    DROPPED = auto()  # it is in an anonymous volume, and its task is replaced
     STAYS = auto()  # its node is out of service for a while, or is dead and only leaves the swarm
     ON_DISK = auto()  # its machine is deleted, and the next one gets its disk
 
@@ -35,6 +36,7 @@ class Data(NamedTuple):
     instance: str  # empty if it has no machine now
     disk: str = ""  # the data disk that has it
     is_protected: bool = True
+    is_anonymous: bool = False
 
 
 class Step(NamedTuple):
@@ -44,6 +46,7 @@ class Step(NamedTuple):
     disks: Collection[str] = ()  # those that get no machine any more
     volumes: Mapping[str, Fate] = MappingProxyType({})  # by name: UNUSED or DISPLACED
     stacks: Collection[str] = ()  # those that are removed
+    services: Collection[str] = ()  # those whose tasks are replaced
 
 
 class Loss(NamedTuple):
@@ -76,6 +79,8 @@ def is_given_up(volume: str, stacks: Collection[str], given_up: Collection[str])
 def _find_fate(data: Data, step: Step) -> Fate | None:
     """The worst one."""
     of_machine = step.machines.get(data.instance)
+    if data.is_anonymous and (of_machine or any(service in step.services for service in data.services)):
+        return Fate.DROPPED
     if data.disk and data.disk in step.disks:
         return Fate.LEFT
     if data.disk and of_machine in (Fate.DELETED, Fate.AT_RISK):

@@ -10,7 +10,6 @@ from typing import Any
 
 from bootstrap.agent.protocol.backups import PASSWORD, Item
 
-DATABASE_FOLDERS = ("/var/lib/postgresql/", "/var/lib/mysql/", "/data/db/")  # of the official images
 IMAGE = "restic/restic:0.19.1"
 ID = re.compile("[0-9a-f]{8,64}")  # of a snapshot, or its beginning
 # The variables with the keys for a kind of repository, and variables that contain none.

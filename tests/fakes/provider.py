@@ -528,7 +528,7 @@ class FakeProvider:
 def describe_mounted(volumes):
     """The answer of `mounted` for unpinned services. `volumes` has their names, by hostname and service."""
     found = [(host, service, names) for host, services in volumes.items() for service, names in services.items()]
-    plain = {"stack": "", "pinned": [], "constraints": [], "is_global": False, "is_stopped": False}
+    plain = {"stack": "", "paths": {}, "pinned": [], "constraints": [], "is_global": False, "is_stopped": False}
     users = [
         {**plain, "name": own, "mounts": dict.fromkeys(names, "local"), "written": names} for _, own, names in found
     ]

@@ -95,3 +95,14 @@ def test_two_stacks_cannot_run_a_database_server_on_one_volume(tmp_path, other, 
     file.write_text(file.read_text().replace("shop.yml", "shop.yml, store: store.yml"))
 
     assert len(list_problems(inventory.read(file, environ={}), "E190")) == count
+
+
+@pytest.mark.parametrize(("service", "count"), [
+    ("image: 'postgres:16-alpine'", 1), ("image: 'postgres:18'", 0), ("image: 'postgres:17', environment: [PGDATA=/var/lib/postgresql/db]", 0),
+])  # fmt: skip
+def test_a_volume_above_the_data_of_an_older_postgres_is_refused(tmp_path, service, count):
+    read(tmp_path, service)
+    file = tmp_path / "shop.yml"
+    file.write_text(file.read_text().replace(":/data", ":/var/lib/postgresql"))
+
+    assert len(list_problems(inventory.read(tmp_path / "c.yml", environ={}), "E190")) == count

@@ -80,8 +80,11 @@ def claim(steps: Steps) -> None:
     except AgentError as error:
         if error.code != "not_empty":
             raise
-        fix = "choose another node, or move these files away"
-        raise AgentError("a volume on the new node has files already", fix=fix, code=error.code) from None
+        fix = (
+            "choose another node, or move these files away; with `driver_opts`, they are in the folder of its `device`"
+        )
+        volumes = " or ".join(sorted(steps.run["relocation"]["homes"]))
+        raise AgentError(f"volume {volumes} has files on the new node already", fix=fix, code=error.code) from None
 
 
 def complete(steps: Steps) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from bootstrap.agent.protocol.control import NO_CONTROL, Home
-from bootstrap.agent.protocol.homes import describe_home, has_disk, is_home, list_pinned
+from bootstrap.agent.protocol.homes import describe_home, has_disk, is_database_folder, is_home, list_pinned
+from bootstrap.agent.protocol.machine import MachineState
 from bootstrap.agent.protocol.status import HomeStatus, NodeStatus
 
 from . import Facts, Note, Problem, once
@@ -79,8 +80,38 @@ def _advise(facts: Facts, volume: str, home: Home) -> str:
     return f"`{facts.command('restore', name)}` restores its last backup on another node; {give_up}"
 
 
+def list_beside(services: Container[str], machines: Mapping[str, MachineState]) -> Iterator[tuple[str, str, str]]:
+    """Node ID, name and path of each of these services that keeps a database in an anonymous volume, beside its named ones."""
+    for node, state in machines.items():
+        for service, path in (state.get("anonymous") or {}).items():
+            if service in services and is_database_folder(path):
+                yield node, service, path
+
+
+def advise_beside(file: str, service: str) -> str:
+    steps = f"add a new named volume for the database's folder, run `bootstrap up {file} --give-up {service}:anonymous`"
+    save = f"first save a dump, such as with `bootstrap backup {file} --data {service}`"
+    return f"{save}; then {steps}, and load the dump, such as with `bootstrap restore {file} {service}`"
+
+
+def find_beside(facts: Facts) -> Iterator[Problem]:
+    machines = facts.view.swarm["machines"] if isinstance(facts.view, SwarmView) else {}
+    housed = {service for home in (facts.control or NO_CONTROL)["homes"].values() for service in home["services"]}
+    for _, service, path in list_beside(housed, machines):
+        message = f"service {service} has its data in an anonymous volume at {path}, which its next task will lack"
+        yield Problem(
+            "data_anonymous", None, message, advise_beside(facts.outline.file, service), subject=f"data {service}"
+        )
+
+
 def note_homes(facts: Facts) -> Iterator[Note]:
-    """Homes that are down, and those that a cloud's group can delete."""
+    """Homes that are being moved or are down, and those that a cloud's group can delete."""
+    backups = facts.view.swarm["backups"] if isinstance(facts.view, SwarmView) else None
+    for service in backups["moving"] if backups else ():
+        message = f"the leader is moving the volumes of {service}, and stops their services meanwhile"
+        yield Note(
+            "home_moving", None, message, "do not start them by hand; repeat `bootstrap move` to wait for the end"
+        )
     for volume, home in sorted((facts.control or NO_CONTROL)["homes"].items()) if facts.nodes else ():
         node = _find_node(facts, volume)
         if (node is None or node["state"] == "down") and not _judge(facts, volume):

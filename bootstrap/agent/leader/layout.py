@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any, Callable, NamedTuple
 
 from bootstrap.agent.context import Context
+from bootstrap.agent.protocol.homes import list_pinned
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.reports.volumes import SCRATCH, Volumes, read_volumes
 from bootstrap.agent.stacks.moved import as_deployed, read_move, starts_first
@@ -217,6 +218,8 @@ class Layout:
         """The reason for tasks that start nowhere else, "" if that does no harm, or None if they need room."""
         if self.services[key].is_global:
             return "it is global, and runs on no other node" if alone and here == sum(self.counts[key].values()) else ""
+        if list_pinned(self.services[key].template.constraints):
+            return "this node is the home of its volumes"
         return refusal if refusal and (restart or refusal in (IS_JOB, RUNS_ONCE)) else None
 
     def _foresee_move(self, key: str, here: int, refusal: str, left: int) -> str:

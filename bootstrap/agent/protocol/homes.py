@@ -38,6 +38,7 @@ class User(TypedDict):
     name: str
     stack: str
     mounts: dict[str, str]  # the kind of each volume and folder
+    paths: dict[str, str]  # where its containers have each of them
     written: list[str]  # those that it can change
     pinned: list[str]  # the volumes at whose home it runs; in files of version 1, at which it would run
     constraints: list[str]  # without its pins
@@ -84,6 +85,11 @@ def classify_volume(driver: str, options: Mapping[str, str]) -> str:
 def classify_folder(path: str, *, read_only: bool) -> str:
     """FOLDER if a bind mount can have a service's data, else ""."""
     return "" if read_only or path == "/" or f"{path}/".startswith(_OF_THE_SYSTEM) else FOLDER
+
+
+def is_database_folder(path: str) -> bool:
+    """Whether the official image of a database has its data there, or just below."""
+    return f"{path}/".startswith(("/var/lib/postgresql/", "/var/lib/mysql/", "/data/db/"))
 
 
 def name_mark(state: str) -> str:

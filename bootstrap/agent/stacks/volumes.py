@@ -33,6 +33,7 @@ def _describe_user(service: Service) -> User:
         "name": service.name,
         "stack": service.stack,
         "mounts": list_data(service.template),
+        "paths": {mount.get("Source", ""): mount.get("Target", "").rstrip("/") for mount in service.template.mounts},
         "written": sorted(list_written(service.template)),
         "pinned": list_pinned(rules),
         "constraints": drop_pins(rules),

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol.control import Home
 from bootstrap.agent.protocol.homes import DEVICE, EMPTY, FILLED, INCOMPLETE, describe_home
+from bootstrap.agent.protocol.names import LABEL_DISK
 from bootstrap.core.data.places import Group, Place, Places
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
@@ -40,13 +41,24 @@ def require_disk(cluster: Cluster, group: Group) -> None:
         raise _refuse(group.volumes, "new data needs a data disk, because a group can replace any machine", fix)
 
 
-def refuse_several(group: Group, volume: str, holders: Sequence[Place], *, is_live: bool) -> BootstrapError:
-    names = shorten_list(sorted(place.facts.get("node.hostname", place.name) for place in holders))
-    what = f"it {'is in use' if is_live else 'has files'} on {names}, and each of these nodes has its own data"
+def refuse_several(
+    places: Places, group: Group, volume: str, holders: Sequence[Place], *, is_live: bool
+) -> BootstrapError:
+    ordered = sorted(holders, key=lambda place: (places.read_state(place, volume) == EMPTY, place.name))
+    names = shorten_list(place.name + " (empty)" * (places.read_state(place, volume) == EMPTY) for place in ordered)
+    what = f"it {'is in use' if is_live else 'has files'} on {names}, and each of these nodes has its own copy"
     services = shorten_list(sorted(group.list_services(volume)))
-    fix = f"choose one with the constraint `node.hostname == NODE` for {services}"
+    rules = shorten_list(map(_format_constraint, ordered), " or ")
+    fix = f"check which one has the right files, and choose it for {services} with the constraint {rules}"
     fix += f", and leave the other copies behind with --give-up {volume}" if is_live else ""
     return _refuse([volume], what, f"{fix}; if each node may have its own copy, add `x-per-node: true` to the volume")
+
+
+def _format_constraint(place: Place) -> str:
+    """The next machine of a disk can have another hostname."""
+    if place.machine.disk:
+        return f"`node.labels.{LABEL_DISK} == {place.machine.disk}`"
+    return f"`node.hostname == {place.facts.get('node.hostname', place.name)}`"
 
 
 def refuse_split(places: Places, group: Group, found: Mapping[str, Place]) -> BootstrapError:
@@ -97,6 +109,8 @@ def refuse_occupied(places: Places, place: Place, volumes: Collection[str]) -> B
     kind = "another copy" if FILLED in states.values() else f"a copy that is {next(iter(states.values()))}"
     remove = format_removal(place.name, states)
     fix = f"use another node, or delete that copy with `{remove}` if you do not need it"
+    if any(places.survey.copies[place.machine.id][volume]["kind"] == DEVICE for volume in states):
+        fix += ", and also empty the folder in its `device` there, which Docker keeps"
     return _refuse(states, f"{place.name} has {kind}, which is neither used nor overwritten", fix)
 
 

@@ -24,7 +24,7 @@ class Choice:
     homes: dict[str, Home] = field(default_factory=dict)
     undecided: dict[str, str] = field(default_factory=dict)  # see Homes
     displaced: dict[str, Place] = field(default_factory=dict)  # where the data is that its services could not reach
-    unused_copies: dict[str, list[str]] = field(default_factory=dict)  # of volumes that get their first home: hostnames
+    unused_copies: dict[str, list[Place]] = field(default_factory=dict)  # of volumes that get their first home
     refusals: list[BootstrapError] = field(default_factory=list)
 
 
@@ -106,7 +106,7 @@ class _Chooser:
             self._refuse_retired(volume, retired)
         if len(holders) > 1:
             holders = self._narrow(group, volume, holders, is_live=bool(live))
-        if others := [place.name for place in dict.fromkeys((*live, *idle)) if place not in holders]:
+        if others := [place for place in dict.fromkeys((*live, *idle)) if place not in holders]:
             self.choice.unused_copies[volume] = others
         return holders[0] if holders and (live or not self._unseen) else None
 
@@ -118,7 +118,7 @@ class _Chooser:
         """The user chooses with a constraint, and gives up the other copies."""
         suited = [place for place in holders if place.suits(group)]
         if len(suited) != 1 or (is_live and not self._is_named(group, volume)):
-            raise advice.refuse_several(group, volume, holders, is_live=is_live)
+            raise advice.refuse_several(self._places, group, volume, holders, is_live=is_live)
         return suited
 
     def _stays(self, group: Group, volume: str, place: Place) -> bool:
@@ -160,7 +160,11 @@ class _Chooser:
             raise advice.refuse_occupied(self._places, place, [volume])
         if copy and copy["is_held"] and not self._survey.uses.get(volume):
             raise advice.refuse_held(volume, place)
-        self.choice.homes[volume] = self._places.describe_home(place, group, volume)
+        home = self._places.describe_home(place, group, volume)
+        for other in self.choice.unused_copies.get(volume, ()) if self._is_named(group, volume) else ():
+            record = self._places.describe_home(other, group, volume)
+            home["retired"] |= {} if other is place else {record["id"]: record["name"]}
+        self.choice.homes[volume] = home
 
     @cached_property
     def _global_services(self) -> set[str]:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from bootstrap.agent.data_guard import Data, Fate, Loss, Step, find_losses
 from bootstrap.agent.health import Note, shorten_list
+from bootstrap.agent.health.homes import advise_beside
 from bootstrap.core.data.advice import advise_move, format_removal
 from bootstrap.core.data.places import Places, form_groups
 from bootstrap.core.data.survey import DataSurvey
@@ -17,6 +18,7 @@ _STAYS = "this data stays there, and tasks that move to other nodes start withou
 _EFFECTS = {
     Fate.DELETED: "this data is deleted with the machine, and tasks on other nodes start without it",
     Fate.AT_RISK: "this data is deleted if the pool's group chooses this machine",
+    Fate.DROPPED: "this data is deleted with its task",
     Fate.LEFT: _STAYS,
     Fate.STAYS: _STAYS,
     Fate.DISPLACED: _STAYS,
@@ -26,7 +28,8 @@ _REFUSED = {
     Fate.AT_RISK: "its data is on {place}, which the pool's group could delete",
     Fate.LEFT: "its data would be left behind on {place}",
     Fate.DISPLACED: "its data is on {place}, where {services} could not run with these constraints, labels and availability",
-    Fate.UNUSED: "{services} would not use it any more, so its data would be left behind on {place}",
+    Fate.UNUSED: "it would not be mounted as before, so its data would be left behind on {place}",
+    Fate.DROPPED: "the database of {services} is not in its named volume, and would be deleted with its task",
     Fate.REMOVED: "its stack would be removed, because the inventory does not list it",
 }
 
@@ -77,6 +80,8 @@ def _advise(survey: DataSurvey, step: Step, loss: Loss) -> str:
     volume = loss.data.name
     give_up = f"to do without its data, add --give-up {volume}"
     rename = f"write `name: {volume}` in the volume's declaration"
+    if loss.fate is Fate.DROPPED:
+        return advise_beside("FILE", min(loss.data.services))
     if loss.fate is Fate.REMOVED:
         stack = min(set(loss.data.services.values()).intersection(step.stacks))
         if volume not in step.volumes:
@@ -84,7 +89,11 @@ def _advise(survey: DataSurvey, step: Step, loss: Loss) -> str:
         keeps = f"after a rename, first {rename}, so that the new stack gets the data"
         return f"list stack {stack} again, or add --give-up {stack} to remove it; {keeps}"
     if loss.fate is Fate.UNUSED:
-        keeps = "remove its `x-per-node`" if volume in survey.per_node else f"mount it again; after a rename, {rename}"
+        keeps = (
+            "remove its `x-per-node`"
+            if volume in survey.per_node
+            else f"mount it again as it was; after a rename, {rename}"
+        )
         return f"{keeps}; {give_up}"
     return _advise_on_machine(survey, step, loss.data, give_up)
 

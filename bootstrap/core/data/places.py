@@ -142,6 +142,7 @@ def _describe(survey: DataSurvey, step: Step, node: NodeStatus) -> Place:
     facts |= {f"node.labels.{key}": value for key, value in labels.items()}
     is_active = availability == Availability.ACTIVE
     is_deleted = step.machines.get(machine.id, Fate.STAYS) is not Fate.STAYS or machine.state == "terminating"
+    is_leaving = machine.disk in step.disks if machine.disk else is_deleted
     is_ready = node["state"] == "ready" and LABEL_POOL in node["labels"] and machine.state == "running"
     is_temporary = machine.hostname in survey.changing_disks or _may_be_additional(survey, machine)
     return Place(
@@ -149,8 +150,8 @@ def _describe(survey: DataSurvey, step: Step, node: NodeStatus) -> Place:
         machine,
         facts,
         is_closing=node["availability"] == Availability.ACTIVE and not is_active,
-        is_leaving=machine.disk in step.disks if machine.disk else is_deleted,
-        is_open=is_ready and is_active and not is_deleted and not is_temporary,
+        is_leaving=is_leaving,
+        is_open=is_ready and is_active and not is_leaving and not is_temporary,
     )
 
 

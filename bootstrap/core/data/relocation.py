@@ -8,15 +8,13 @@ from bootstrap.agent.data_guard import Step
 from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol.backups import DUMP, Relocation
 from bootstrap.agent.protocol.constraints import holds
-from bootstrap.agent.protocol.homes import INCOMPLETE
+from bootstrap.agent.protocol.homes import INCOMPLETE, User, is_database_folder
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.data import advice
 from bootstrap.core.data.places import Group, Place, Places, form_groups
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.data.users import list_wanted
 from bootstrap.errors import BootstrapError
-from bootstrap.model.backups import DATABASE_FOLDERS
-from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 
 
@@ -127,18 +125,17 @@ def plan_rescue(survey: DataSurvey, name: str) -> Relocation | None:
     if not lost:
         return None
     if is_dump and len(lost) > 1:
-        _refuse_other_volumes(survey.cluster, name, lost, items)
+        _refuse_other_volumes(next(user for user in group.users if user["name"] == name), lost, items)
     possible = [place for place in places.list_empty(group, lost, [INCOMPLETE]) if not up or place in up.values()]
     if not possible:
         raise advice.refuse_homeless(places, group, lost, up.values())
     return _describe(places, group, lost, possible[0])
 
 
-def _refuse_other_volumes(cluster: Cluster, service: str, lost: Sequence[str], items: Collection[str]) -> None:
+def _refuse_other_volumes(user: User, lost: Sequence[str], items: Collection[str]) -> None:
     """A dump fills only the database's own volume, but the database starts only when all its volumes have a home."""
-    mounts = {f"{stack.name}_{name}": paths for stack in cluster.stacks for name, paths in stack.mounts.items()}
-    paths = mounts.get(service, {})
-    other = min(lost, key=lambda volume: (f"{paths.get(volume)}/".startswith(DATABASE_FOLDERS), volume not in items))
+    service = user["name"]
+    other = min(lost, key=lambda volume: (is_database_folder(user["paths"][volume]), volume not in items))
     command = f"restore FILE {other}" if other in items else f"up FILE --give-up {other}"
     what = f"its volume {other} is lost too, and the dump fills only one volume"
     raise BootstrapError(what, where=service, fix=f"first run `bootstrap {command}`", code=advice.NO_HOME)

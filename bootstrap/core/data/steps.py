@@ -32,7 +32,10 @@ def describe_plan(
         elif _loses_zone(cluster, machine):
             machines[machine.id] = Fate.AT_RISK
     stacks = [own.resource.name for own in plan.changes if (own.resource.kind, own.action) == ("stack", Action.DELETE)]
-    return Step(machines if plan else {}, control["disks"].keys() - disks if plan else (), stacks=stacks)
+    services = [service.name for change in plan.changes for service in change.services or ()]
+    return Step(
+        machines if plan else {}, control["disks"].keys() - disks if plan else (), stacks=stacks, services=services
+    )
 
 
 def _is_drained(cluster: Cluster, node: NodeStatus) -> bool:

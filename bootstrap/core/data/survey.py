@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from bootstrap.agent.data_guard import Data, Fate, Step, list_homes
+from bootstrap.agent.health.homes import list_beside
 from bootstrap.agent.health.status import describe_nodes
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, is_strict
@@ -117,7 +118,7 @@ class DataSurvey:
     def list_data(self) -> list[Data]:
         """All data, for the guard. It does not stop the deletion of a machine that has begun."""
         leaving = {machine.id for machine in self.instances if machine.state == "terminating"}
-        found = [*map(self._add_machine, list_homes(self.control)), *self._list_without_home()]
+        found = [*map(self._add_machine, list_homes(self.control)), *self._list_without_home(), *self._list_anonymous()]
         return [
             data._replace(is_protected=False) if data.instance in leaving and not data.disk else data for data in found
         ]
@@ -161,6 +162,22 @@ class DataSurvey:
             return data._replace(disk="")
         machine = next((machine for machine in self.instances if machine.disk == data.disk), None)
         return data._replace(place=machine.hostname, instance=machine.id) if machine else data
+
+    def _list_anonymous(self) -> Iterator[Data]:
+        """It includes the services that are about to get their homes."""
+        nodes = {node["id"]: node for node in self.nodes}
+        stacks = {user["name"]: user["stack"] for user in self.mounted["users"] if self.list_protected(user)}
+        for key, service, _ in (
+            list_beside(stacks, self.view.swarm["machines"]) if self.view and self.is_guarded else ()
+        ):
+            if node := nodes.get(key):
+                yield Data(
+                    f"{service}:anonymous",
+                    {service: stacks[service]},
+                    node["hostname"],
+                    str(node["instance"]),
+                    is_anonymous=True,
+                )
 
     def _list_without_home(self) -> Iterator[Data]:
         machines = {node["id"]: self.machines[str(node["instance"])] for node in self.nodes}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from bootstrap.agent.protocol.homes import ON_NODE, User
+from bootstrap.agent.protocol.homes import ON_NODE, User, is_database_folder
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Change, Plan
@@ -87,3 +87,11 @@ def find_unused(survey: DataSurvey, wanted: Sequence[User]) -> set[str]:
     return {
         source for user, source in _list_dropped(survey, wanted) if source not in mounted or is_abandoned(user, source)
     }
+
+
+def find_remounted(survey: DataSurvey, wanted: Sequence[User]) -> set[str]:
+    """The volumes that leave the folder of a database, which would then create an empty one."""
+    after = {(source, user["paths"][source]) for user in wanted for source in user["written"]}
+    ours = (user for user in survey.mounted["users"] if user["stack"] in survey.own_stacks)
+    before = {(source, user["paths"][source]) for user in ours for source in user["written"]}
+    return {source for source, path in before - after if is_database_folder(path)}

@@ -42,6 +42,7 @@ class Feature(NamedTuple):
 
 def _check_faults(facts: InventoryFacts, _: Provider) -> FeatureHealth:
     problems = [*faults.find_faults(facts), *nodes.flapping(facts), *loops.find_stalled_loops(facts)]
+    problems += homes.find_beside(facts)
     return FeatureHealth(
         problems, [*faults.note_kills(facts), *faults.note_filling_disks(facts), *faults.note_hidden_routes(facts)]
     )

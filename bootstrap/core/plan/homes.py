@@ -16,7 +16,7 @@ from bootstrap.core.data.losses import judge_step, refuse_during_move
 from bootstrap.core.data.places import Places, form_groups
 from bootstrap.core.data.steps import describe_plan
 from bootstrap.core.data.survey import DataSurvey
-from bootstrap.core.data.users import find_former, find_unused, list_replaced, list_wanted
+from bootstrap.core.data.users import find_former, find_remounted, find_unused, list_replaced, list_wanted
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Action, Change, FieldChange, Plan
 from bootstrap.swarm.homes import Homes, keep_pins
@@ -33,7 +33,7 @@ def with_homes(plan: Plan, survey: DataSurvey) -> Plan:
     step = describe_plan(cluster, survey.control, survey.instances, survey.nodes, plan)
     if survey.view is None:
         return replace(plan, refusals=(*plan.refusals, *_refuse_unseen(survey, step)))
-    if plan and (moving := list(refuse_during_move(survey))):
+    if moving := list(refuse_during_move(survey)):
         return replace(plan, refusals=(*plan.refusals, *moving))
     has_stacks = any(change.resource.kind == "stack" for change in plan.changes)
     is_converted = cluster.version > survey.control["inventory_version"]
@@ -61,7 +61,7 @@ def plan_rehoming(survey: DataSurvey) -> Plan:
 def _plan_data(plan: Plan, survey: DataSurvey, step: Step) -> Plan:
     wanted = list_wanted(survey, plan)
     places = Places(survey, step)
-    unused = find_unused(survey, wanted)
+    unused = find_unused(survey, wanted) | find_remounted(survey, wanted)
     changes = tuple(_with_handover(change, survey, wanted) for change in plan.changes)
     if not survey.cluster.is_strict:
         volumes = dict.fromkeys(_find_displaced(places, wanted), Fate.DISPLACED) | dict.fromkeys(unused, Fate.UNUSED)
@@ -75,7 +75,7 @@ def _plan_data(plan: Plan, survey: DataSurvey, step: Step) -> Plan:
         plan,
         changes=(*_describe_change(survey, version, changed, choice.undecided), *changes),
         refusals=(*plan.refusals, *choice.refusals),
-        notes=(*plan.notes, *(note.as_json() for note in _note_copies(choice))),
+        notes=(*plan.notes, *(note.as_json() for note in _note_copies(survey, choice))),
     )
     return _with_verdict(plan, survey, step._replace(volumes=volumes), list(_list_data(places, choice, ended)))
 
@@ -170,9 +170,16 @@ def _describe_field(volume: str, old: Home | None, new: Home | None) -> FieldCha
     return FieldChange(volume, old and describe_home(old), new and describe_home(new))
 
 
-def _note_copies(choice: Choice) -> Iterator[Note]:
-    for volume, names in choice.unused_copies.items():
-        message = f"another copy of volume {volume} is left behind on {shorten_list(sorted(names))}"
+def _note_copies(survey: DataSurvey, choice: Choice) -> Iterator[Note]:
+    declared = {volume for stack in survey.cluster.stacks for volume in stack.volumes}
+    for volume in sorted(choice.homes.keys() - survey.control["homes"].keys() - declared - survey.uses.keys()):
+        if not any(volume in copies for copies in survey.copies.values()):
+            message = f"no node has the external volume {volume}, so Docker creates an empty one"
+            yield Note("volumes", None, message, "check its name if it should have data")
+    for volume, places in choice.unused_copies.items():
+        message = (
+            f"another copy of volume {volume} is left behind on {shorten_list(sorted(place.name for place in places))}"
+        )
         yield Note("volume_left", None, message, "no service will use it; save its files if you need them")
 
 

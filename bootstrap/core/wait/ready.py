@@ -187,7 +187,7 @@ def _stuck_error(document: Status, final: Sequence[ProblemEntry]) -> BootstrapEr
     stuck += (problem for problem in final if problem["code"] not in STUCK_CODES)
     if not stuck or any(problem["code"] not in SERVICE_CODES for problem in document["problems"]):
         return None
-    what, fix = ("; ".join(problem[key] for problem in stuck) for key in ("message", "fix"))
+    what, fix = ("; ".join(dict.fromkeys(problem[key] for problem in stuck)) for key in ("message", "fix"))
     return BootstrapError(what, where=document["cluster"], fix=fix, code="unhealthy")
 
 

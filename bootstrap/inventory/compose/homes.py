@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from bootstrap.agent.protocol.homes import DEVICE
+from bootstrap.agent.protocol.homes import DEVICE, is_database_folder
 from bootstrap.inventory.compose.autoscale import find_limits
 from bootstrap.inventory.compose.declarations import name_in_swarm
 from bootstrap.inventory.compose.merged import Merged, Service
@@ -14,11 +14,12 @@ from bootstrap.inventory.compose.schema import PER_NODE
 from bootstrap.inventory.compose.updates import is_database
 from bootstrap.inventory.compose.volumes import classify, find_volume, list_local
 from bootstrap.inventory.redaction import quoted
-from bootstrap.model.backups import DATABASE_FOLDERS
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.data_pools import advise_disk
 
 _NAME = re.compile(r"[a-zA-Z0-9_.-]+")  # what the key of a constraint can contain
+_OLD_POSTGRES = re.compile(r"(.*/)?(postgres:|postgis:|pgvector:pg)(9|1[0-7])\b.*")
+_POSTGRES_DATA = "/var/lib/postgresql/data"
 _FREE = f"add `{PER_NODE}: true` to the volume if each node may have its own copy"
 
 
@@ -28,6 +29,7 @@ def check_homes(stack: Merged, cluster: Cluster) -> None:
             for mount in mounts:
                 _check_name(mount, stack)
             _check_replicas(service, mounts)
+            _check_postgres(service, mounts)
             _check_disk(service, mounts, stack, cluster)
 
 
@@ -46,7 +48,7 @@ def check_shared_databases(stacks: Mapping[str, Merged]) -> None:
 
 
 def _is_server(service: Service, mount: Mount) -> bool:
-    is_data = f"{mount.target}/".startswith((*DATABASE_FOLDERS, "/data/")) and is_database(service, mount)
+    is_data = is_database_folder(mount.target) or (mount.target == "/data" and is_database(service, mount))
     return is_data and not mount.read_only and service.text("deploy.replicas") != "0"
 
 
@@ -79,6 +81,8 @@ def _check_replicas(service: Service, mounts: list[Mount]) -> None:
     ):
         what = f"all replicas of {quoted(service.name)} must run on the node of volume {quoted(mounts[0].source)}, but {why}"
         hint = f"use one replica or `mode: global`, put the volume on a file server, or {_FREE}"
+        if any(is_database(service, mount) for mount in mounts):
+            hint = f"use one replica, write one service and volume for each, or {_FREE}"
         (node or mounts[0].node).refuse("E190", what, hint)
 
 
@@ -92,6 +96,16 @@ def _find_conflict(service: Service, mounts: list[Mount], count: int) -> str:
     if any(is_database(service, mount) and not mount.read_only for mount in mounts):
         return "several database servers would damage its files"
     return ""
+
+
+def _check_postgres(service: Service, mounts: list[Mount]) -> None:
+    """Up to version 17, the image declares a `VOLUME` for its data, which covers a volume in the folder above."""
+    is_covered = any(mount.target.rstrip("/") == _POSTGRES_DATA for mount in service.mounts)
+    if is_covered or "PGDATA" in service.labels("environment") or not _OLD_POSTGRES.fullmatch(service.text("image")):
+        return
+    for mount in (mount for mount in mounts if f"{mount.target.rstrip('/')}/data" == _POSTGRES_DATA):
+        what = f"this image keeps its data in an anonymous volume at {_POSTGRES_DATA}, which each new task loses"
+        mount.node.refuse("E190", what, f"add another named volume at {_POSTGRES_DATA}")
 
 
 def _check_disk(service: Service, mounts: list[Mount], stack: Merged, cluster: Cluster) -> None:

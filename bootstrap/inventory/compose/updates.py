@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from bootstrap.agent.protocol.homes import is_database_folder
 from bootstrap.agent.protocol.names import SHARED_VOLUMES, TEMPORARY_FOLDERS
 from bootstrap.inventory.compose.autoscale import find_limits
 from bootstrap.inventory.compose.merged import Merged, Service
@@ -12,7 +13,6 @@ from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.placement import count_nodes, uses_data_disk
 from bootstrap.inventory.compose.volumes import list_local
 from bootstrap.inventory.redaction import quoted
-from bootstrap.model.backups import DATABASE_FOLDERS
 from bootstrap.model.cluster import Cluster
 
 _CONFIGS = {"update_config": "an update", "rollback_config": "a rollback"}
@@ -91,7 +91,7 @@ def _is_written(mount: Mount, volume: Node | None) -> bool:
 
 
 def is_database(service: Service, mount: Mount) -> bool:
-    return f"{mount.target}/".startswith(DATABASE_FOLDERS) or bool(_DATABASE_IMAGE.fullmatch(service.text("image")))
+    return is_database_folder(mount.target) or bool(_DATABASE_IMAGE.fullmatch(service.text("image")))
 
 
 def _has_one_writer(service: Service, volume: Node | None) -> bool:

@@ -64,6 +64,7 @@ def _describe_user(name: str, service: Service, stack: Merged) -> User:
         "name": f"{name}_{service.name}",
         "stack": name,
         "mounts": {name_source(mount): classify(mount, stack) for mount in mounts},
+        "paths": {name_source(mount): mount.target.rstrip("/") for mount in mounts},
         "written": sorted({name_source(mount) for mount in mounts if not mount.read_only}),
         "pinned": sorted(set(map(name_source, list_local(service, stack)))),
         "constraints": drop_pins(node.text for node in service.items(".".join(_CONSTRAINTS))),

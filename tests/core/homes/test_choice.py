@@ -147,7 +147,7 @@ def test_a_volume_in_use_on_several_nodes_needs_a_constraint_and_its_name(shop):
     shop.up(shop=stack(on(WEB_1), image="app"), blog=stack(on(WEB_2), image="app", volume={"name": ROWS}))
     shop.version, shop.stacks["shop"] = 2, stack(on(WEB_2), image="app")
 
-    shop.refuses(["no_home", f"is in use on {WEB_1}", "node.hostname == NODE", f"--give-up {ROWS}"])
+    shop.refuses(["no_home", f"is in use on {WEB_1}", on(WEB_2), f"--give-up {ROWS}"])
     shop.up("--give-up", ROWS)
     assert (shop.homes, shop.swarm.find_hosts()) == ({ROWS: WEB_2}, [WEB_2])
 

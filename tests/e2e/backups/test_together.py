@@ -17,8 +17,8 @@ DATA = {"shop_db": {"database": "postgres", "keep": 3}, "logs_data": {"keep": 3}
 
 
 class BackedUp(Together):
-    def __init__(self, folder, outside):
-        super().__init__("bk-all", folder)
+    def __init__(self, folder, outside, name="bk-all"):
+        super().__init__(name, folder)
         self.outside = outside
         self.env |= outside.env
 

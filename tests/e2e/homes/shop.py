@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from tests.e2e.face import Face, eventually
 
-ROWS = "shop_rows"
+ROWS, DATA = "shop_rows", "/var/lib/postgresql/data"
 # It stops slowly, so that a successor which does not wait for it is seen.
 SERVER = """\
 tell() { timeout 3 wget -qO /dev/null -Y off "$WITNESS/$1/$HOSTNAME"; }
@@ -50,6 +50,7 @@ class Shop:
             "managers": {"count": 1}, "pools": {"web": {"count": 2}}, **keys,
         }  # fmt: skip
         self.names = {"stack": "shop", "service": "db", "volume": "rows", "declared": {}, "rules": [], "release": 0}
+        self.path = DATA  # of the volume
         self.witness = http.server.ThreadingHTTPServer((outside.address, 0), Witness)
         self.events = self.witness.events = []
 
@@ -66,9 +67,9 @@ class Shop:
         deploy = {"endpoint_mode": "dnsrr", "restart_policy": {"delay": "1s"}}
         common = {"image": "postgres:17", "environment": {"WITNESS": url, "RELEASE": str(names["release"])}}
         server = {
-            **common, "environment": {**common["environment"], "POSTGRES_PASSWORD": "example"},
+            **common, "environment": {**common["environment"], "POSTGRES_PASSWORD": "example", "PGDATA": DATA},
             "command": ["bash", "-c", SERVER.replace("$", "$$")], "stop_grace_period": "1m",
-            "volumes": [f"{names['volume']}:/var/lib/postgresql/data"], "networks": {"default": {"aliases": ["database"]}},
+            "volumes": [f"{names['volume']}:{self.path}"], "networks": {"default": {"aliases": ["database"]}},
             "healthcheck": {"test": "pg_isready -h 127.0.0.1", "interval": "5s", "start_period": "5m", "start_interval": "1s"},
             "deploy": {**deploy, "placement": {"constraints": names["rules"]}},
         }  # fmt: skip

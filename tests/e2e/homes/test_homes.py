@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from tests.e2e.face import eventually
-from tests.e2e.homes.shop import ROWS, Shop
+from tests.e2e.homes.shop import DATA, ROWS, Shop
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
@@ -97,3 +97,22 @@ def test_a_backup_is_restored_under_the_new_name_of_its_entry(outside, tmp_path)
             assert f"--at {key}" in shop.refused("restore", name, "--confirm", shop.name)["fix"]
             shop.run("restore", name, "--at", key, "--confirm", shop.name)
             assert set(saved) <= set(shop.sql("select id from rows"))
+
+
+def test_a_database_beside_its_volume_is_not_replaced_before_it_is_saved(outside, tmp_path):
+    shop = Shop("hm-beside", tmp_path, outside, pools={})
+    shop.path = "/var/lib/postgresql"
+    with shop.running():
+        shop.check()
+        saved = shop.list_events("confirmed")
+        eventually("a problem", lambda: "data_anonymous" in {own["code"] for own in shop.face.status()["problems"]})
+        shop.names["release"] = 1
+        follow(shop, shop.refused("up")["fix"])
+
+        shop.path, shop.names["volume"] = DATA, "pgdata"
+        shop.run("up", "--give-up", "shop_db:anonymous", "--give-up", ROWS)
+        shop.run("restore", shop.service, "--confirm", shop.name)
+        assert set(saved) <= set(shop.sql("select id from rows"))
+
+        shop.path = "/var/lib/postgresql"
+        assert shop.refused("up")["where"] == "volume shop_pgdata"
