@@ -57,14 +57,7 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     settings = list(provider_named(provider).read_user_settings(os.environ))
     for setting in settings:
         text = _set_value(text, f"  {setting.key}", setting.value) if setting.value else text
-    try:
-        _write(file, text)
-    except FileExistsError:
-        fix = "choose another name, or move the file"
-        raise BootstrapError("the file already exists", where=str(file), fix=fix, code="exists") from None
-    except OSError as error:
-        reason = error.strerror or str(error)
-        raise BootstrapError(f"cannot write: {reason}", where=str(file), fix="check the path", code="E001") from None
+    _create(file, text)
     for setting in settings:
         _report_source(run, f"{provider}.{setting.key}", setting)
     wrote = f"wrote {file}" + (f" with a stack for {compose.name}" if compose else "")
@@ -112,6 +105,17 @@ def _report_source(run: Run, name: str, setting: UserSetting) -> None:
         run.say(f"{name}: {setting.value}, from {setting.source}")
     else:
         run.say(f"{name}: not found in your settings; replace the example in the file", level="warning")
+
+
+def _create(file: Path, text: str) -> None:
+    try:
+        _write(file, text)
+    except FileExistsError:
+        fix = "choose another name, or move the file"
+        raise BootstrapError("the file already exists", where=str(file), fix=fix, code="exists") from None
+    except OSError as error:
+        reason = error.strerror or str(error)
+        raise BootstrapError(f"cannot write: {reason}", where=str(file), fix="check the path", code="E001") from None
 
 
 def _write(file: Path, text: str) -> None:

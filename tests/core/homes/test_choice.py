@@ -58,7 +58,7 @@ def test_the_node_that_has_the_data_becomes_the_home(shop, copies, rules, left):
 
 
 @pytest.mark.parametrize(("copies", "rules", "words"), [
-    ({WEB_1: FILES, WEB_2: FILES}, [], ["no_home", f"has files on {WEB_1}", "node.hostname == NODE", "x-per-node"]),
+    ({WEB_1: FILES, WEB_2: FILES}, [], ["no_home", f"has files on {WEB_1}", on(WEB_1), "x-per-node"]),
     ({WEB_1: RETIRED}, [], ["no_home", "only a retired copy", f"--give-up {ROWS}"]),
     ({WEB_1: Volume([1], "incomplete")}, [on(WEB_1)], ["no_home", "incomplete", f"docker volume rm {ROWS}"]),
     ({WEB_1: Volume([1], is_held=True)}, [], ["no_home", "outside the swarm", "docker compose down"]),
