@@ -33,14 +33,16 @@ class Housed(BackedUp):
         assert acknowledged <= self.list_stored()
 
     def move_and_elect(self, node):
+        def move():
+            self.run("move", "shop_db", node, "--yes")
+            self.run("up", "--yes")  # the stack file has a new constraint
+
         def is_stopped():
-            return (
-                self.run("docker", "--", "service", "inspect", "-f", "{{.Spec.Mode.Replicated.Replicas}}", "shop_db")
-                == "0\n"
-            )
+            replicas = "{{.Spec.Mode.Replicated.Replicas}}"
+            return self.run("docker", "--", "service", "inspect", "-f", replicas, "shop_db") == "0\n"
 
         with ThreadPoolExecutor(1) as pool:
-            moving = pool.submit(self.run, "move", "shop_db", node, "--yes")
+            moving = pool.submit(move)
             eventually("the database stops", lambda: moving.done() or is_stopped(), 400)
             self.elect(self.begin("move"))
             moving.result()
@@ -57,7 +59,6 @@ def test_no_row_is_lost(outside, tmp_path):
         cluster.disk = "store-2"
         cluster._write()
         cluster.move_and_elect("hm-all-store-2")
-        cluster.run("up", "--yes")
         cluster.await_rows()
 
         cluster.begin("failure")
