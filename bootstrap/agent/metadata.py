@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
@@ -22,6 +22,7 @@ GONE = ("terminated", "terminating")
 RESERVE = "reserve"
 _LOCK_HOLDER = "/run/bootstrap/operator.pid"  # on ssh: the process that holds the operator lock on a manager
 SPOT = "spot"
+NOTICE_INTERVAL = 5.0  # seconds between two looks for a spot notice, as AWS recommends
 NOWHERE = "nowhere"  # an address that equals no other
 MISSING_TIMEOUT = 120.0  # seconds for which an instance must be missing, in at least two lists, until it counts as gone
 _MISSING_TTL = 3600.0  # seconds after which a missing instance that no caller asks for is forgotten
@@ -89,6 +90,10 @@ class Metadata:
         after they have been missing for some time.
         """
         raise NotImplementedError
+
+    def is_reclaimed(self) -> bool:
+        """Whether this machine has a spot notice. It is cheaper than `identity`. Raises MetadataUnavailable."""
+        return False
 
     def starts(self) -> Mapping[str, str] | None:
         """When the machines of the last list were last started, in RFC 3339. None if the provider does not say that.
@@ -160,6 +165,27 @@ class Metadata:
     def resize(self, pool: str, size: int) -> None:
         """Let the pool's group start machines until it has this size. Raises MetadataUnavailable."""
         raise NotImplementedError
+
+    def count_unmet(self, pool: str, listed: Container[str]) -> int:
+        """How many machines the pool's group wants beside the `listed` instances. Raises MetadataUnavailable."""
+        del pool, listed
+        return 0
+
+    def count_refused(self, pool: str, since: float) -> int:
+        """How many of the pool's machines the cloud has failed to start. Raises MetadataUnavailable.
+
+        `since` is when they were requested, in seconds since 1970.
+        """
+        del pool, since
+        return 0
+
+    def withdraw(self, pool: str, least: int) -> int | None:
+        """Cancel the requests for machines that do not exist, down to the size `least`. Raises MetadataUnavailable.
+
+        Returns the pool's new size, or None if it stays. No machine that has joined is terminated.
+        """
+        del pool, least
+        return None
 
     def terminate(self, machine: Machine) -> None:
         """Let the group terminate exactly this machine, and be smaller by one. Raises MetadataUnavailable.

@@ -14,14 +14,14 @@ from .context import Context
 from .errors import RETRYABLE, Attempts, note_bug
 from .member.arrival import Arrival
 from .member.hooks import POST_JOIN, find_hooks, start_hooks
-from .member.membership import Membership, Observation
+from .member.membership import Membership, Observation, Turn
 from .member.recent_state import RecentState
-from .member.steps import DONE
-from .metadata import RESERVE, Machine
+from .member.steps import DONE, WIPE
+from .metadata import NOTICE_INTERVAL, RESERVE, Machine
 
 if TYPE_CHECKING:
-    from .leader.departures import OwnDeparture
     from .leader.upkeep import Upkeep
+    from .member.departure import OwnDeparture
 
 _TICK_INTERVAL = 15.0
 
@@ -53,10 +53,20 @@ class Reconciler:
         wake.clear()
         pause = self.tick()
         if self.upkeep is None:
-            wake.wait(pause)
+            self._rest_until_notice(pause, wake)
         else:
             self.upkeep.rest(pause, wake)
         return 0.0
+
+    def _rest_until_notice(self, seconds: float, wake: threading.Event) -> None:
+        while not wake.wait(min(seconds, NOTICE_INTERVAL)) and seconds > NOTICE_INTERVAL and not self._is_reclaimed():
+            seconds -= NOTICE_INTERVAL
+
+    def _is_reclaimed(self) -> bool:
+        try:
+            return self._context.metadata.is_reclaimed()
+        except RETRYABLE:
+            return False
 
     def tick(self) -> float:
         """Maintain the membership, on managers also the cluster. Returns the seconds to wait."""
@@ -71,6 +81,7 @@ class Reconciler:
             self._attempts.run(partial(self.upkeep.report_health, turn))
         if turn.observed is not None and turn.observed.me.taken_by and turn.observed.local.state == "inactive":
             self._attempts.run(self._context.metadata.finish)
+        self._attempts.run(partial(self._prepare_departure, turn))
         if turn.step is None or turn.observed is None:
             return turn.pause
         if turn.step.action != DONE:
@@ -80,7 +91,6 @@ class Reconciler:
             return _TICK_INTERVAL / 3
         self._attempts.run(partial(self._arrive, turn.observed))
         self._attempts.run(self._context.metadata.protect)
-        self._attempts.run(partial(self._prepare_departure, turn.observed.me))
         try:
             return self._maintain(turn.observed)
         except RETRYABLE as error:
@@ -102,11 +112,15 @@ class Reconciler:
             self.upkeep = self._load_upkeep()
         return min(period, self.upkeep.run(observed, period))
 
-    def _prepare_departure(self, me: Machine) -> None:
+    def _prepare_departure(self, turn: Turn) -> None:
+        """The cloud does not wait for a store that is not available."""
+        if self.local is None or self.local.state != "active" or (turn.step and turn.step.action == WIPE):
+            return
+        me = turn.observed.me if turn.observed else self._context.metadata.identity()
         if not me.taken_by:
             return
         if self._departure is None:
-            from .leader.departures import OwnDeparture
+            from .member.departure import OwnDeparture
 
             self._departure = OwnDeparture(self._context)
         self._departure.prepare(me)

@@ -14,7 +14,7 @@ from typing import Any
 
 from bootstrap.agent.context import Clock, Context
 from bootstrap.agent.files import Paths
-from bootstrap.agent.metadata import RESERVE, Machine, MetadataUnavailable
+from bootstrap.agent.metadata import RESERVE, Machine, Metadata, MetadataUnavailable
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, parse_control
 from bootstrap.agent.protocol.report import Generation
 from bootstrap.agent.reconcile import Reconciler
@@ -237,7 +237,7 @@ class StoreView(Store):
         self._reach().delete_backup(name)
 
 
-class FakeMetadata:
+class FakeMetadata(Metadata):
     """The provider's list of machines, shared by all hosts; `down` makes every call fail.
 
     `kept` has one entry for each time that a group was asked to wait; `released` are machines that may be terminated.

@@ -7,7 +7,7 @@ import glob
 import json
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.files import read_file
@@ -24,6 +24,7 @@ from bootstrap.agent.metadata import (
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, XEN_DATA_DEVICE
 from bootstrap.agent.web import Request
 
+from . import shortages
 from .fetch import Aws
 from .stores import RefusedError, good, query, translated
 
@@ -63,7 +64,7 @@ class AwsMetadata(Metadata):
                 self._me = self._who()
             if self._me.role == "worker" and not self._me.disk:  # its group sets this tag, which may appear late
                 self._me = self._me._replace(disk=self._aws.metadata("tags/instance/bootstrap:disk") or "")
-            if self._aws.metadata("spot/instance-action"):
+            if self.is_reclaimed():
                 return self._me._replace(state="terminating", taken_by=SPOT)
             target = self._aws.metadata("autoscaling/target-lifecycle-state")
             if target == "Terminated":
@@ -71,6 +72,10 @@ class AwsMetadata(Metadata):
             if self._aws.metadata("tags/instance/bootstrap:leaving") is not None:
                 return self._me._replace(state="terminating")
             return self._me._replace(state=RESERVE) if self._is_in_reserve(target) else self._me
+
+    def is_reclaimed(self) -> bool:
+        with translated(MetadataUnavailable, "this machine's metadata"):
+            return bool(self._aws.metadata("spot/instance-action"))
 
     def _is_in_reserve(self, target: str | None) -> bool:
         """Whether the group will stop this machine. Right after a start, the metadata may lack the group's decision."""
@@ -175,11 +180,23 @@ class AwsMetadata(Metadata):
 
     def resize(self, pool: str, size: int) -> None:
         """See Metadata. An operator or the rule for CPU usage may have added more machines: a smaller size ends some."""
-        params = {"DesiredCapacity": str(size), "HonorCooldown": "false"}
         if self.sizes().get(pool, 0) >= size:
             return
         with translated(MetadataUnavailable, f"pool {pool}"):
-            query(self._aws, "autoscaling", "SetDesiredCapacity", {"AutoScalingGroupName": self._group(pool), **params})
+            shortages.set_size(self._aws, self._group(pool), size)
+
+    def count_unmet(self, pool: str, listed: Container[str]) -> int:
+        with translated(MetadataUnavailable, f"pool {pool}"):
+            size = shortages.read_size(self._aws, self._group(pool))
+            return max(0, size.desired - sum(instance in listed for instance in size.staying))
+
+    def count_refused(self, pool: str, since: float) -> int:
+        with translated(MetadataUnavailable, f"pool {pool}"):
+            return shortages.count_refused(self._aws, self._group(pool), since)
+
+    def withdraw(self, pool: str, least: int) -> int | None:
+        with translated(MetadataUnavailable, f"pool {pool}"):
+            return shortages.withdraw(self._aws, self._group(pool), least)
 
     def terminate(self, machine: Machine) -> None:
         """See Metadata. This is sent once: if only the answer was lost, another call could reduce the size again."""

@@ -128,9 +128,12 @@ def activate(context: Context, node_id: str, upgrade: bool) -> answers.Done:
 
     if upgrade:
         return resume(context, node_id)
+    node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
+    if node.leaving:
+        fix = "if the pool needs another machine, its group starts one; see `bootstrap status FILE`"
+        raise AgentError("the cloud is terminating this machine", where=node.hostname, fix=fix, code="not_ready")
     emptying.await_moves(context, node_id)
     control, _ = context.store.read()
-    node = nodes.parse(context.engine.request("GET", f"/nodes/{node_id}"))
     wanted = duties.wanted_availability(control, node.labels.get(LABEL_POOL, ""), node.labels.get(LABEL_INSTANCE, ""))
     nodes.set_availability(context.engine, node_id, wanted, hold=False)
     return {"activated": True}

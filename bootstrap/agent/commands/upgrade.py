@@ -63,7 +63,7 @@ def resume(context: Context, node_id: str) -> Done:
         wanted = duties.wanted_availability(control, labels.get(LABEL_POOL, ""), labels.get(LABEL_INSTANCE, ""))
         spec["Availability"] = by_hand or wanted
 
-    nodes.change(context.engine, node_id, edit)
+    nodes.return_to_service(context.engine, node_id, edit)
     return {"activated": True}
 
 

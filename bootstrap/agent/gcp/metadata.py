@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
@@ -46,6 +46,7 @@ _STATES = {  # Google's names -> ours
     "PENDING_STOP": "terminating", "STOPPING": "terminating", "DEPROVISIONING": "terminating",
     "SUSPENDING": "stopped", "SUSPENDED": "stopped", "TERMINATED": "stopped", "STOPPED": "stopped",
 }  # fmt: skip
+_STARTING = ("CREATING", "RECREATING", "STARTING")  # actions of a group
 _OFF = ("SUSPENDED", "TERMINATED", "STOPPED")
 # Without this, each machine is listed with its boot script.
 _FIELDS = (
@@ -92,13 +93,17 @@ class GcpMetadata(Metadata):
                 self._me = self._read_identity()
             if self._me.disk and not self._me.disk_id:
                 self._me = self._me._replace(disk_id=self._read_disk_id())
-            if self._google.metadata("preempted") == "TRUE":
+            if self.is_reclaimed():
                 return self._me._replace(state="terminating", taken_by=SPOT)
             if self._is_ending():
                 return self._me._replace(state="terminating", taken_by=GROUP)
             if self._google.metadata("attributes/bootstrap-leaving"):
                 return self._me._replace(state="terminating")
             return self._me._replace(state=RESERVE) if self._me.waits else self._me
+
+    def is_reclaimed(self) -> bool:
+        with _translated("this machine's metadata"):
+            return self._google.metadata("preempted") == "TRUE"
 
     def _is_ending(self) -> bool:
         """Whether Google waits for this machine to shut down. It documents two places for that."""
@@ -113,7 +118,7 @@ class GcpMetadata(Metadata):
             items = {str(item["id"]): item for item in self._instances(me)}
             listed = {instance: _machine(item) for instance, item in items.items()}
             pools = {machine.pool for machine in listed.values() if machine.waits}
-            kept = {name for pool in pools for name in self._reserve(me, pool)}
+            kept = {item["name"] for pool in pools for item in self._list_members(me, pool) if is_in_reserve(item)}
         for machine in [machine for machine in listed.values() if machine.hostname in kept and not machine.taken_by]:
             if machine.state != "running" or machine.instance not in known:  # a node that will be stopped is still one
                 del listed[machine.instance]
@@ -143,17 +148,19 @@ class GcpMetadata(Metadata):
         numbers = (self._google.metadata("disks/") or "").split()  # such as `0/`
         return _only_data_disk(self._google.metadata(f"disks/{number}device-name") or "" for number in numbers)
 
-    def _reserve(self, me: Machine, pool: str) -> set[str]:
-        """The names of the machines that the pool's group has in reserve."""
+    def _list_members(self, me: Machine, pool: str) -> list[Mapping[str, Any]]:
+        """The machines that the pool's group has or wants."""
         path = f"{self._regional(GROUPS)}/{me.cluster}-pool-{pool}/listManagedInstances"
-        query = urlencode({"fields": "managedInstances(name,instanceStatus,targetStatus)"})
+        query = urlencode(
+            {"fields": "managedInstances(id,name,instance,instanceStatus,targetStatus,currentAction,lastAttempt)"}
+        )
         try:
             page = json.loads(self._google.call(COMPUTE, Request("POST", path, query)).body)
         except GcpError as error:
             if error.status != 404:  # the pool was deleted
                 raise
-            return set()
-        return {str(item["name"]) for item in page.get("managedInstances", ()) if is_in_reserve(item)}
+            return []
+        return list(page.get("managedInstances", ()))
 
     def registry_login(self, registry: str) -> tuple[str, str]:
         """See Metadata. An access token of the workers' service account, valid for an hour.
@@ -228,12 +235,49 @@ class GcpMetadata(Metadata):
         if self.sizes().get(pool, 0) < size:
             self._change(pool, "resize", query=urlencode({"size": size}))
 
+    def count_unmet(self, pool: str, listed: Container[str]) -> int:
+        """See Metadata. A machine that is recreated under its name does not count, since the old one must end first."""
+        new = (item for item in self._list_starting(pool) if item.get("instanceStatus") not in _ENDING)
+        return sum(str(item.get("id")) not in listed for item in new)
+
+    def count_refused(self, pool: str, since: float) -> int:
+        """See Metadata. Each request has its own errors, so none is older."""
+        del since
+        attempts = (
+            item.get("lastAttempt") or {}
+            for item in self._list_starting(pool)
+            if item.get("instanceStatus") != "RUNNING"
+        )
+        return sum(bool((attempt.get("errors") or {}).get("errors")) for attempt in attempts)
+
+    def withdraw(self, pool: str, least: int) -> int | None:
+        """See Metadata. Each request has a name, so the group does not choose."""
+        size = self.sizes().get(pool, 0)
+        unmet = [
+            item["instance"]
+            for item in self._list_starting(pool)
+            if item.get("instance") and not item.get("instanceStatus")
+        ]
+        if not (names := unmet[: max(0, size - least)]):
+            return None
+        self._delete(pool, names)
+        return size - len(names)
+
+    def _list_starting(self, pool: str) -> list[Mapping[str, Any]]:
+        me = self.identity()
+        with _translated(f"pool {pool}"):
+            members = self._list_members(me, pool)
+        return [item for item in members if item.get("currentAction") in _STARTING and not is_in_reserve(item)]
+
     def terminate(self, machine: Machine) -> None:
         """See Metadata. After a lost answer, the machine is not a member any more, and the size stays as it is."""
         with _translated("this machine's metadata"):
             name = f"zones/{self._region()}-{machine.zone}/instances/{machine.hostname}"
-        body = {"instances": [name], "skipInstancesOnValidationError": True}
-        self._change(machine.pool, "deleteInstances", json.dumps(body).encode())
+        self._delete(machine.pool, [name])
+
+    def _delete(self, pool: str, names: list[str]) -> None:
+        body = {"instances": names, "skipInstancesOnValidationError": True}
+        self._change(pool, "deleteInstances", json.dumps(body).encode())
 
     def is_busy(self) -> bool:
         path = object_path(self._bucket, f"{self.identity().cluster}/lock/operator.json")

@@ -23,7 +23,8 @@ class Pool(NamedTuple):
 
     `late` are those that should have joined long ago, or whose nodes are down. `load` is the size that the CPU usage
     asks for, 0 if it does not matter. `resources` are those of one machine, None if the pool never had any. `facts`:
-    see Room.
+    see Room. The cloud has failed to start `refused` of the coming machines. A `starved` pool does not get the machines that it
+    has asked for.
     """
 
     name: str
@@ -34,11 +35,18 @@ class Pool(NamedTuple):
     resources: dict[str, int] | None
     late: int = 0
     load: int = 0
+    refused: int = 0
+    starved: bool = False
 
     @property
     def least(self) -> int:
         """The present size, or a larger one that the CPU usage asks for."""
         return self.size if self.fails else max(self.size, min(self.load, self.maximum))
+
+    @property
+    def expected(self) -> int:
+        """How many more machines will join, if the pool gets the size `least`."""
+        return self.coming - self.refused + (0 if self.starved else self.least - self.size)
 
     @property
     def fails(self) -> bool:
@@ -58,13 +66,12 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
     """Which pools need more machines, so that all waiting tasks can run. Changes the free room in `state`.
 
     Machines that have not joined yet, or that a pool needs for its load, are used first. Of several suitable pools, the
-    one with the smallest machines grows.
+    one with the smallest machines grows. Starved pools come last, with their refused machines.
     """
-    ordered = sorted(pools, key=_price_of)
-    coming = [
-        _create_machine(pool, state.everywhere) for pool in ordered for _ in range(pool.coming + pool.least - pool.size)
-    ]
+    ordered = sorted(pools, key=lambda pool: (pool.starved, _price_of(pool)))
+    coming = [_create_machine(pool, state.everywhere) for pool in ordered for _ in range(pool.expected)]
     packing = Packing([*state.rooms.values(), *coming])
+    doubtful = {pool.name: _list_doubtful(pool, state.everywhere) for pool in pools}
     sizes, stuck = {pool.name: pool.least for pool in pools}, dict(state.blocked)
     reasons = {pool.name: ["the CPU usage is high"] for pool in pools if pool.least > pool.size}
     explain = _Explanations(list(state.rooms.values()), ordered, state.everywhere)
@@ -72,6 +79,7 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
         left, service = packing.place(need, state.waiting[need]), state.names[need.service]
         for pool in ordered if left else ():
             before = sizes[pool.name]
+            left = doubtful[pool.name].place(need, left)
             while left and sizes[pool.name] < pool.maximum and not pool.fails:
                 rest = packing.add(_create_machine(pool, state.everywhere), need, left)
                 if rest == left:
@@ -83,6 +91,18 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
             stuck[service] = explain.obstacle(need)
     grown = {pool.name: sizes[pool.name] for pool in pools if sizes[pool.name] > pool.size}
     return Growth(grown, {name: _join_reasons(reasons[name]) for name in grown}, stuck)
+
+
+def _list_doubtful(pool: Pool, everywhere: Sequence[Need]) -> Packing:
+    """The machines that are requested, and not expected. Requesting more of them would not help."""
+    count = pool.coming + pool.least - pool.size - pool.expected
+    return Packing([_create_machine(pool, everywhere) for _ in range(count)])
+
+
+def list_waiting_for(state: State, pool: Pool) -> set[str]:
+    """The IDs of the services with waiting tasks that a new machine of the pool could run."""
+    machine = _create_machine(pool, state.everywhere)
+    return {need.service for need in state.waiting if machine.fits(need, 1)}
 
 
 class Packing:

@@ -1,37 +1,36 @@
-"""Machines that the cloud is about to terminate: the leader removes their nodes first, and each prepares itself."""
+"""Machines that the cloud is about to terminate: the leader empties, drains and removes their nodes first.
+
+Each such node has a deadline in a label, so that the next leader keeps it. The leader sets it for a group that waits, and a
+spot worker sets its own: see member/departure.py.
+"""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Callable
+from typing import Callable
 
-from bootstrap.agent.context import Context, membership_lock
-from bootstrap.agent.errors import Refused, log
-from bootstrap.agent.files import read_file, replace_file
-from bootstrap.agent.member import daemon, hooks
-from bootstrap.agent.metadata import SPOT, Machine
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import Refused, Unavailable, log
+from bootstrap.agent.member.stop_tasks import LEAVE_GRACE
+from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.names import LABEL_DISK, LABEL_POOL
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import Machines, Node
+from bootstrap.agent.swarm.nodes import DEADLINE, Machines, Node
+from bootstrap.agent.swarm.tasks import read_node_tasks
 from bootstrap.agent.swarm.watch import Watch
 
 from .placement import Placement
 from .removal import demote_and_remove
-from .running import find_running, read_received
-
-if TYPE_CHECKING:
-    import threading
+from .running import find_running, list_stop_times, read_received
 
 _DRAIN_TIMEOUT = 900.0  # seconds for the tasks of a pool that sets no `timeouts.drain`
 _MAX_KEEP_TIME = 3600.0  # seconds for which the group is asked to wait; then it terminates the machine in any case
 _KEEP_INTERVAL = 60.0  # seconds between two such requests
-_TASK_NAME = "com.docker.swarm.task.name"  # label of containers
 ROUND_TIMEOUT = 10.0  # seconds after which a round handles no further machine
-# Seconds for the hooks of a spot worker, and for the moves of its tasks. It has two minutes, and notices that up to 15 s late.
-_SPOT_HOOK_TIMEOUT = 60.0
-SPOT_MOVE_TIMEOUT = 75.0
+_OLD_SPOT_TIMEOUT = 75.0  # seconds for a spot worker whose agent is too old to announce its deadline
+_REMOVAL_DELAY = 15.0  # seconds in which a node finds out that it was removed
 
 
 class _Times:
@@ -42,6 +41,33 @@ class _Times:
         self.requested = -_KEEP_INTERVAL  # when the group was last asked to wait
         self.handled = 0.0
         self.drained: float | None = None  # when its node was drained, or first seen so
+        self.released = since  # when the group may terminate it at the earliest
+
+
+class _Successors:
+    """Which workers will be followed by a machine that can join while they still run. It is valid for one round."""
+
+    def __init__(self, context: Context, all_nodes: list[Node], machines: Machines) -> None:
+        self._context = context
+        self._machines = machines
+        joined = {node.instance for node in all_nodes if LABEL_POOL in node.labels}
+        new = (machine for machine in (machines or {}).values() if machine.instance not in joined)
+        self._expects = {machine.pool: True for machine in new if machine.state in ("pending", "running")}
+
+    def is_expected(self, node: Node) -> bool:
+        """A successor cannot join while the old machine has its seat or its disk. Without an answer, one may come."""
+        pool = node.labels.get(LABEL_POOL)
+        if node.member or not pool or LABEL_DISK in node.labels:
+            return False
+        if pool not in self._expects:
+            self._expects[pool] = self._machines is None or self._has_requests(pool)
+        return self._expects[pool]
+
+    def _has_requests(self, pool: str) -> bool:
+        try:
+            return self._context.metadata.count_unmet(pool, self._machines or ()) > 0
+        except Unavailable:
+            return True
 
 
 class Departures:
@@ -62,8 +88,11 @@ class Departures:
     def actions(
         self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch | None, machines: Machines
     ) -> Iterator[Callable[[], object]]:
-        """The actions of this round. `watch` is None while the leader is new: then nothing in the swarm is changed."""
+        """The actions of this round. `watch` is None while the leader is new: then it begins no departure, and removes no node."""
         departing, end = self.current(machines), self._context.clock.now() + ROUND_TIMEOUT
+        drain = partial(self._drain, _Successors(self._context, all_nodes, machines))
+        held = {node.id for machine in departing for node in _nodes_of(machine, all_nodes) if not node.reclaimed}
+        yield from (partial(drain, node) for node in all_nodes if node.leaving and node.id not in held)
         for machine in sorted(departing, key=lambda machine: self._times[machine.instance].handled):
             if self._context.clock.now() >= end:  # hundreds may leave at once, and the other duties must not wait
                 break
@@ -71,15 +100,12 @@ class Departures:
             own = [] if machine.state == "terminated" else _nodes_of(machine, all_nodes)
             if own:
                 yield partial(self._keep, control, machine)
-            if watch:
-                yield (
-                    partial(self._empty, control, own, own_id, machine, end) if own else partial(self._release, machine)
-                )
-        for node in all_nodes:
-            if node.leaving and node.state == "ready":
-                yield partial(
-                    self._placement.empty, node, 2 * SPOT_MOVE_TIMEOUT, "the cloud takes this spot machine back"
-                )
+            elif watch:
+                yield partial(self._release, machine)
+            yield from (partial(drain, node) for node in own if node.leaving and node.id in held)
+            for node in own if watch else ():
+                yield partial(self._begin, control, node, machine, drain)
+                yield partial(self._remove, control, node, own_id, machine, end)
         if watch:
             yield partial(self._demote, control, all_nodes, own_id, watch, departing)
 
@@ -92,22 +118,49 @@ class Departures:
             times.requested = now
 
     def _release(self, machine: Machine) -> None:
+        if machine.state != "terminated" and self._context.clock.now() < self._times[machine.instance].released:
+            return
         log(f"{machine.taken_by} may terminate {machine.hostname}: it has no node any more")
         self._context.metadata.release(machine)
 
-    def _empty(self, control: Control, own: list[Node], own_id: str, machine: Machine, end: float) -> None:
-        """Move the tasks off the machine's nodes, drain them, and remove those that are empty and not managers."""
-        reason = f"{machine.taken_by} is about to terminate the machine"
-        left = self._times[machine.instance].since + time_to_drain(control, machine.pool) - self._context.clock.now()
-        for node in own:
-            if node.state != "down" and node.availability != "drain":
-                if not self._placement.empty(node, left, reason):
-                    continue
-                log(f"drain {node.hostname}: {machine.taken_by} is about to terminate it")
-                nodes.set_availability(self._context.engine, node.id, "drain")
-                self._times[machine.instance].drained = self._context.clock.now()
-            elif not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
-                demote_and_remove(self._context, node, own_id, lambda: None, force=True)
+    def _begin(self, control: Control, node: Node, machine: Machine, drain: Callable[[Node], None]) -> None:
+        if node.leaving or node.state == "down":
+            return
+        clock = self._context.clock
+        left = self._times[machine.instance].since + time_to_drain(control, machine.pool) - clock.now()
+        label = {DEADLINE: f"{clock.wall() + left:.0f}"}
+        nodes.change(
+            self._context.engine, node.id, lambda spec: spec.update(Labels={**(spec.get("Labels") or {}), **label})
+        )
+        drain(node._replace(labels={**node.labels, **label}))
+
+    def _drain(self, successors: _Successors, node: Node) -> None:
+        """Move the tasks off a leaving node for as long as its deadline allows, then drain it."""
+        if node.availability == "drain":
+            return
+        clock = self._context.clock
+        reason = (
+            "the cloud reclaims this spot machine" if node.reclaimed else "its group is about to terminate the machine"
+        )
+        left = _OLD_SPOT_TIMEOUT if node.deadline is None else node.deadline - clock.wall()
+        if node.state == "down" or self._placement.empty(
+            node, left, reason, has_successor=successors.is_expected(node)
+        ):
+            log(f"drain {node.hostname}: {reason}")
+            nodes.set_availability(self._context.engine, node.id, "drain")
+            if times := self._times.get(node.instance or ""):
+                times.drained = clock.now()
+
+    def _remove(self, control: Control, node: Node, own_id: str, machine: Machine, end: float) -> None:
+        if not node.member and self._context.clock.now() < end and self._is_empty(control, node, machine):
+            self._delay_release(node, machine)
+            demote_and_remove(self._context, node, own_id, lambda: None, force=True)
+
+    def _delay_release(self, node: Node, machine: Machine) -> None:
+        """Swarm cannot stop the tasks of a node that is down. Its agent does so when the node is removed."""
+        if node.state == "down" and (stop_times := list_stop_times(read_node_tasks(self._context.engine, node.id))):
+            delay = _REMOVAL_DELAY + min(max(stop_times), LEAVE_GRACE)
+            self._times[machine.instance].released = self._context.clock.now() + delay
 
     def _demote(
         self, control: Control, all_nodes: list[Node], own_id: str, watch: Watch, departing: list[Machine]
@@ -120,6 +173,7 @@ class Departures:
                 gate = partial(watch.refusal, control, node.id, frozenset[str](), doomed=True)
                 against = gate()
                 if against is None:
+                    self._delay_release(node, machine)
                     demote_and_remove(self._context, node, own_id, gate, force=True)
                     return
                 why = f"{machine.taken_by} is about to terminate {node.hostname}, which must stay for now: {against}"
@@ -131,9 +185,10 @@ class Departures:
         if node.state == "down" or node.availability != "drain":
             return node.state == "down"
         now, times = self._context.clock.now(), self._times[machine.instance]
-        if now - times.since >= time_to_drain(control, machine.pool):
-            return True
+        timeout = time_to_drain(control, machine.pool)
         times.drained = now if times.drained is None else times.drained
+        if now >= max(times.since + timeout, times.drained + timeout / 4):  # without a quorum, the drain can be late
+            return True
         return not find_running(self._context, node.id, now - times.drained, read_received).why
 
 
@@ -149,46 +204,3 @@ def _nodes_of(machine: Machine, all_nodes: list[Node]) -> list[Node]:
         for node in all_nodes
         if node.instance == machine.instance or (node.instance is None and node.address == machine.address)
     ]
-
-
-def _has_replicas(context: Context) -> bool:
-    """Whether a task with a slot runs here. Its name is SERVICE.SLOT.ID; a global one has its node in place of the slot."""
-    names = (container["Labels"][_TASK_NAME] for container in context.engine.labelled("containers/json", _TASK_NAME))
-    return any(part.isdigit() for name in names for part in name.split(".")[-2:-1])
-
-
-class OwnDeparture:
-    """Prepares this machine for its termination: runs the pre-drain hooks; a spot worker also leaves the swarm."""
-
-    def __init__(self, context: Context) -> None:
-        self._context = context
-        self._scripts: threading.Thread | None = None
-        self._noticed = context.clock.now()
-
-    def prepare(self, me: Machine) -> None:
-        """Prepare this machine for its termination. Raises the engine's errors; the next tick tries again."""
-        self._begin(me)
-        if me.taken_by == SPOT and me.role == "worker":
-            self._await_moves(me)
-            if self._scripts:
-                self._scripts.join(max(0.0, self._noticed + _SPOT_HOOK_TIMEOUT - self._context.clock.now()))
-            log("this spot instance will be terminated: it leaves the swarm")
-            with membership_lock(self._context):
-                self._context.engine.leave()
-
-    def _await_moves(self, me: Machine) -> None:
-        """Let the leader move as many tasks as it can in time. Only the machine itself gets the cloud's notice."""
-        context = self._context
-        if _has_replicas(context):
-            with membership_lock(context):
-                daemon.announce_leaving(context, me.instance)
-        while _has_replicas(context) and context.clock.now() < self._noticed + SPOT_MOVE_TIMEOUT:
-            context.clock.sleep(1)
-
-    def _begin(self, me: Machine) -> None:
-        """Run the hooks once per boot."""
-        note = os.path.join(self._context.paths.run, "farewell")
-        if read_file(note):
-            return
-        replace_file(note, me.taken_by, lasting=False)
-        self._scripts = hooks.start_hooks(self._context, hooks.PRE_DRAIN, me)

@@ -20,7 +20,7 @@ from bootstrap.agent.protocol.names import (
     is_suspended,
 )
 from bootstrap.agent.store import control as rules
-from bootstrap.agent.swarm.nodes import APPLIED, Machines, Node, holders, machine_of, proven_gone
+from bootstrap.agent.swarm.nodes import APPLIED, DEADLINE, Machines, Node, holders, machine_of, proven_gone
 from bootstrap.agent.swarm.watch import History
 from bootstrap.agent.this_node import fingerprint, root_digest
 
@@ -98,7 +98,7 @@ def label_changes(control: Control, nodes: list[Node], machines: Machines) -> li
     for node in nodes:
         machine = machine_of(node, machines)
         # Without a pool, only its ID is known, because the provider's list lacks it: see metadata.MissingMachines.
-        if machine is None or not machine.pool or machine.state in GONE:
+        if machine is None or not machine.pool or machine.state in GONE or node.reclaimed:
             continue
         if LABEL_POOL not in node.labels and node.state != "ready":
             continue
@@ -187,7 +187,8 @@ def _choose_availability(control: Control, node: Node, desired: str) -> tuple[st
 
 def _merge_labels(node: Node, machine: Machine, pool: dict[str, str]) -> dict[str, str]:
     before = set(filter(None, node.labels.get(LABEL_POOL_KEYS, "").split(",")))
-    kept = {key: value for key, value in node.labels.items() if key not in {*before, LABEL_POOL_KEYS, LABEL_DISK}}
+    dropped = {*before, LABEL_POOL_KEYS, LABEL_DISK, DEADLINE}  # a group can start a machine again that it has stopped
+    kept = {key: value for key, value in node.labels.items() if key not in dropped}
     ours = {LABEL_POOL: machine.pool, LABEL_ZONE: machine.zone, LABEL_INSTANCE: machine.instance}
     ours.update({LABEL_DISK: machine.disk} if machine.disk else {})
     keys = {LABEL_POOL_KEYS: ",".join(sorted(pool))} if pool else {}

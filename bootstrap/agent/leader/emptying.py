@@ -3,18 +3,22 @@
 The node is paused meanwhile. Then it gets no new tasks, and swarm does not enforce constraints on it: on an active
 node, any change of the node would stop all tasks that a move has excluded. A label records the earlier availability,
 which the leader restores if the label is not renewed.
+
+Every way of leaving ends with a drain, in which swarm gives the remaining tasks their grace period. The moves end in
+time for that.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError, log
+from bootstrap.agent.member.departure import SPOT_DRAIN_TIME
 from bootstrap.agent.protocol.answers import Emptied
 from bootstrap.agent.stacks.moved import EMPTY, Move, read_move, starts_first
 from bootstrap.agent.stacks.tasks import describe_late
@@ -24,16 +28,24 @@ from bootstrap.agent.swarm.services import Service, find_service, list_services
 from bootstrap.agent.swarm.tasks import list_tasks, read_node_tasks
 
 from . import moves
-from .layout import read_layout
+from .layout import Layout, read_layout
 from .plain import HAS_DATA, HAS_FILES, UNREPORTED, describe_update
+from .running import list_stop_times
 
 LABEL_TTL = 45.0  # seconds without a renewal of a node's label, after which the leader returns the node to service
 _RENEW_INTERVAL = 10.0
 _UPDATE_TIMEOUT = 60.0  # seconds to wait for the end of an update, or for a task that starts, before a service is moved
 _STOP_SECONDS = 60.0  # seconds of a drain's time that are kept for the tasks that were not moved; at most a quarter
+_MOVE_SECONDS = 120.0  # seconds of the time for moves in which no task waits for a successor; at most a third
 _RETURN_TIMEOUT = 45.0  # seconds to wait for the moves off a node that returns to service
 _RETRY_INTERVAL = 30.0  # seconds until the leader repeats a move that has failed
 _RECHECK_INTERVAL = 5.0  # seconds until a service that lacks tasks is looked at again
+
+
+def measure_reserve(timeout: float, stop_times: Iterable[float]) -> float:
+    """The seconds at the end of `timeout` that are kept for the drain. A grace period that cannot fit gets half of the time."""
+    needed = (seconds if seconds <= timeout else timeout / 2 for seconds in stop_times)
+    return max([min(_STOP_SECONDS, timeout / 4), *needed])
 
 
 class Emptying:
@@ -55,10 +67,12 @@ class Emptying:
     ) -> None:
         self._context, self._id, self._reason, self._restart, self._retries = context, node_id, reason, restart, retries
         now = context.clock.now()
-        self._end, self._patience = (
-            now + timeout - min(_STOP_SECONDS, timeout / 4),
-            now + min(_UPDATE_TIMEOUT, timeout / 2),
-        )
+        self._timeout = timeout
+        self.deadline = now + timeout
+        self._end = math.inf  # of the moves; the first step sets it
+        self._keep_until = now
+        self._patience = now + min(_UPDATE_TIMEOUT, timeout / 2)
+        self._kept: set[str] = set()  # IDs of the services whose tasks wait for a successor
         self._renewed = float("-inf")
         self._unreported: dict[str, float] = {}  # service ID -> since when one of its nodes lacks a report
         self._moved: set[str] = set()  # IDs of the services whose move has not been judged yet
@@ -66,28 +80,66 @@ class Emptying:
         self.failed: dict[str, str] = {}
         self.interrupted: dict[str, str] = {}
 
-    def step(self, moving: Mapping[str, Move]) -> bool:
-        """Begin the moves that are possible now. Returns whether nothing is left to do. `moving`: see `moves.advance`."""
+    @property
+    def drain_time(self) -> float:
+        """From when on `step` leaves the remaining tasks to the drain."""
+        return self._end + 2 * moves.POLL_INTERVAL
+
+    def step(self, moving: Mapping[str, Move], *, has_successor: bool = False) -> bool:
+        """Begin the moves that are possible now. Returns whether nothing is left to do. `moving`: see `moves.advance`.
+
+        While the node `has_successor` that has not joined yet, it keeps the tasks that have no room elsewhere.
+        """
         engine, now = self._context.engine, self._context.clock.now()
         node = nodes.parse(engine.request("GET", f"/nodes/{self._id}"))
         if node.state == "down" or node.availability == "drain":
             return True
+        if self._end == math.inf:
+            self._set_times(node)
         own = {key for key, move in moving.items() if move.kind == EMPTY and self._id in move.nodes}
         self._moved |= own
         self._judge(self._moved - moving.keys())
         left = {key for key in _list_services(engine, self._id) if self._after.get(key, 0.0) < math.inf}
-        if now >= self._end + 2 * moves.POLL_INTERVAL:
+        if now >= self.drain_time:
             self.interrupted.update({service.name: moves.OUTCOMES[moves.LATE] for service in self._read(left)})
             return True
-        if not self._moved and (not left or self.failed):
+        self._keep(node, has_successor)
+        if not self._moved and not self._kept and (not left or self.failed):
             return True
         if not node.emptying or now >= self._renewed + _RENEW_INTERVAL:
             self._pause()
-        due = {key for key in left - moving.keys() if self._after.get(key, 0.0) <= now}
+        due = {key for key in left - moving.keys() - self._kept if self._after.get(key, 0.0) <= now}
         # Only after a pause, so that nodes which leave together do not get each other's tasks.
         if node.emptying and now < self._end and due and not self.failed:
             self._begin(node, due)
         return False
+
+    def _set_times(self, node: Node) -> None:
+        stop_times = [] if self._restart else list_stop_times(read_node_tasks(self._context.engine, self._id))
+        # A spot worker stops its tasks by itself in the end, and many programs exit without saving at a second signal.
+        reserve = max(measure_reserve(self._timeout, stop_times), SPOT_DRAIN_TIME if node.reclaimed else 0.0)
+        self._end = self.deadline - reserve
+        self._keep_until = self._end - min(_MOVE_SECONDS, (self._timeout - reserve) / 3)
+
+    def _keep(self, node: Node, has_successor: bool) -> None:
+        """Choose the services that wait. After the join, a global one still waits for its task on the successor."""
+        now = self._context.clock.now()
+        if now >= self._keep_until or not (has_successor or (self._kept and now < self._patience)):
+            self._kept = set()
+            return
+        layout = read_layout(self._context)
+        roomless = {key for key in layout.list_roomless(self._list_paused(layout)) if self._id in layout.counts[key]}
+        if not has_successor:
+            self._kept &= {key for key in roomless if layout.services[key].is_global}
+            return
+        for key in sorted(roomless - self._kept):
+            log(f"service {layout.services[key].name} stays on {node.hostname} until its successor has joined")
+        self._kept = roomless
+        if roomless:
+            self._patience = now + _UPDATE_TIMEOUT
+
+    def _list_paused(self, layout: Layout) -> set[str]:
+        return {key for key, raw in layout.nodes.items() if nodes.parse(raw).emptying} | {self._id}
 
     def _read(self, keys: set[str]) -> list[Service]:
         services = list_services(self._context.engine, counted=True) if keys else []
@@ -122,7 +174,7 @@ class Emptying:
         if not (ready := [service for service in self._read(due) if self._is_ready(service)]):
             return
         layout = read_layout(self._context)
-        paused = {key for key, raw in layout.nodes.items() if nodes.parse(raw).emptying} | {self._id}
+        paused = self._list_paused(layout)
         for service in (service for service in ready if service.id in layout.services):
             key, name = service.id, service.name
             why = layout.refuse_emptying(key, paused)
@@ -207,7 +259,7 @@ def restore(context: Context, node_id: str) -> None:
     """End the pause of a node whose tasks were moved."""
     await_moves(context, node_id)
     if nodes.parse(context.engine.request("GET", f"/nodes/{node_id}")).emptying:
-        nodes.change(context.engine, node_id, nodes.end_emptying)
+        nodes.return_to_service(context.engine, node_id, nodes.end_emptying)
 
 
 def await_moves(context: Context, node_id: str) -> None:

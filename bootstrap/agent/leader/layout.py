@@ -194,6 +194,23 @@ class Layout:
         has_room = any(node not in nodes for node in self._list_fitting(self.need_of(key)))
         return self.refuse_moving(key, nodes) or ("" if has_room else _ROOMLESS)
 
+    def list_roomless(self, nodes: Collection[str]) -> set[str]:
+        """The services whose tasks on these nodes do not all fit on others, and the global ones that run nowhere else."""
+        rooms = [room for node, room in self._rooms.items() if node not in nodes]
+        taken: list[tuple[Room, Need, int]] = []
+        roomless = set()
+        for key, counts in sorted(self.counts.items()):
+            here = sum(counts.get(node, 0) for node in nodes)
+            if here and (
+                here == sum(counts.values())
+                if self.services[key].is_global
+                else _place(rooms, self.need_of(key), here, taken)
+            ):
+                roomless.add(key)
+        for room, need, count in taken:
+            room.take(need, -count)
+        return roomless
+
     def find_interruptions(self, nodes: Collection[str], *, restart: bool, successors: bool) -> dict[str, str]:
         """The services that lose tasks while these nodes are out of service, by name, each with the reason.
 

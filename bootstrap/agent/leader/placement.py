@@ -16,6 +16,8 @@ from . import moves
 from .emptying import LABEL_TTL, Emptying
 from .spreading import Balancing
 
+_ALERT_TIME = 15.0  # seconds before a drain is due, from which the leader does not rest
+_DEADLINE_TOLERANCE = 5.0  # seconds by which two readings of one deadline can differ
 _DELETE_INTERVAL = 120.0  # seconds between two searches for previous versions that are no longer needed
 
 
@@ -29,23 +31,37 @@ class Placement:
         self._labels: dict[str, tuple[str, float]] = {}  # node ID -> its label EMPTYING, and since when it has it
         self._paused = False  # whether this round has paused a node, whose moves begin in the next one
         self._delete_due = 0.0
+        self._drains: dict[str, float] = {}  # node ID -> when its moves must give way to the drain
+        self._reclaimed: set[str] = set()  # IDs of the nodes whose spot notice is known
 
     @property
     def is_busy(self) -> bool:
         """Whether the next step of a move can be due at any moment."""
-        return self._paused or any(move.until > self._context.clock.wall() for move in self._moving.values())
+        soon = self._context.clock.now() + _ALERT_TIME
+        if self._paused or any(time <= soon for time in self._drains.values()):
+            return True
+        return any(move.until > self._context.clock.wall() for move in self._moving.values())
 
     def advance(self, all_nodes: list[Node]) -> bool:
         """Take the next step of each move, also with `reconcile off`. Returns whether the next round should begin now."""
         before, paused = self._moving, self._paused
         self._moving, self._paused = moves.advance(self._context), False
         self._restore_abandoned(all_nodes)
-        return paused or bool(before.keys() - self._moving.keys())
+        return self._note_urgent(all_nodes) or paused or bool(before.keys() - self._moving.keys())
+
+    def _note_urgent(self, all_nodes: list[Node]) -> bool:
+        """Whether a spot notice has arrived since the last call, or a drain has become due."""
+        now = self._context.clock.now()
+        reclaimed = {node.id for node in all_nodes if node.reclaimed}
+        is_urgent = bool(reclaimed - self._reclaimed) or any(time <= now for time in self._drains.values())
+        self._reclaimed = reclaimed
+        self._drains = {key: time for key, time in self._drains.items() if time > now}
+        return is_urgent
 
     def _restore_abandoned(self, all_nodes: list[Node]) -> None:
         """Return the nodes to service that an interrupted command has left paused."""
         now, before = self._context.clock.now(), self._labels
-        paused = [node for node in all_nodes if node.emptying]
+        paused = [node for node in all_nodes if node.emptying and not node.leaving]
         self._labels = {
             node.id: before[node.id] if before.get(node.id, ("",))[0] == node.emptying else (node.emptying, now)
             for node in paused
@@ -57,13 +73,20 @@ class Placement:
                 log(f"{node.hostname} returns to service: the run that moved its tasks has ended")
                 nodes.change(self._context.engine, node.id, nodes.end_emptying, version=node.version)
 
-    def empty(self, node: Node, timeout: float, reason: str) -> bool:
-        """Continue to move the tasks off a node. Returns whether it may be drained now."""
-        known = self._emptying.get(node.id)
-        emptying = known[0] if known else Emptying(self._context, node.id, timeout, reason, retries=True)
-        self._emptying[node.id] = emptying, self._context.clock.now()
-        if emptying.step(self._moving):
+    def empty(self, node: Node, timeout: float, reason: str, *, has_successor: bool = False) -> bool:
+        """Continue to move the tasks off a node. Returns whether it may be drained now.
+
+        The earliest end counts, since the cloud can reclaim a spot machine for which its group is waiting.
+        """
+        now = self._context.clock.now()
+        emptying = self._emptying[node.id][0] if node.id in self._emptying else None
+        if emptying is None or now + timeout < emptying.deadline - _DEADLINE_TOLERANCE:
+            emptying = Emptying(self._context, node.id, timeout, reason, retries=True)
+        self._emptying[node.id] = emptying, now
+        if emptying.step(self._moving, has_successor=has_successor):
+            self._drains.pop(node.id, None)
             return True
+        self._drains[node.id] = emptying.drain_time
         self._moving = moves.list_moves(self._context.engine)
         self._paused = self._paused or not node.emptying
         return False

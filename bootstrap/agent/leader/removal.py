@@ -167,7 +167,7 @@ def _give_back(context: Context, node: Node) -> None:
         spec["Availability"], spec["Labels"] = node.availability, labels
 
     try:
-        nodes.change(context.engine, node.id, edit)
+        nodes.return_to_service(context.engine, node.id, edit)
     except RETRYABLE as error:
         log(f"{node.hostname} stays drained: {explain(error)}")
 

@@ -21,7 +21,7 @@ from bootstrap.agent.stacks.stopped import without_stop
 from bootstrap.agent.swarm.nodes import ask_leader
 from bootstrap.agent.swarm.services import Service, list_services
 from bootstrap.agent.swarm.specs import Spec, Template, template_of
-from bootstrap.agent.swarm.tasks import count_running, query_tasks, read_node_tasks
+from bootstrap.agent.swarm.tasks import Task, count_running, query_tasks, read_node_tasks
 
 from .tokens import parse_stamp
 from .workload import facts_of
@@ -65,6 +65,11 @@ def list_possible(services: Iterable[Service], node: Spec) -> Iterator[tuple[Ser
 def measure_stop(template: Template) -> float:
     """The seconds after its stop in which a container ends."""
     return template.grace_period / 1e9 + _KILL_TIME
+
+
+def list_stop_times(tasks: Iterable[Task]) -> list[float]:
+    """`measure_stop` for each of these tasks that has not ended."""
+    return [measure_stop(task.template) for task in tasks if not task.has_ended]
 
 
 def find_running(

@@ -29,6 +29,7 @@ from bootstrap.agent.swarm.services import list_services
 
 from . import capacity, duties, workload
 from .capacity import Pool
+from .shortages import Shortages
 from .unjoined import MAX_ROUND_GAP, Unjoined
 from .workload import State
 
@@ -75,6 +76,7 @@ class Scaling:
         self._removed: dict[str, float] = {}  # pool -> when its last machine was removed
         self._decided: set[str] = set()  # pools whose size this round changes
         self._unjoined = Unjoined()
+        self._shortages = Shortages(context)
         self.removable: set[str] = set()  # IDs of the nodes that are removed if they stay idle
 
     def run(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> None:
@@ -93,9 +95,7 @@ class Scaling:
         tasks, self._read = workload.read_active(engine), self._context.clock.now()
         state = workload.read_state(listed, tasks, list_services(engine))
         pools = [
-            self._pool(
-                control, name, sizes[name], self._count_machines(name, pool["scale"], all_nodes, machines), listed
-            )._replace(load=loads.get(name, 0))
+            self._pool(control, name, sizes[name], all_nodes, machines, listed=listed)._replace(load=loads.get(name, 0))
             for name, pool in control["pools"].items()
             if pool.get("scale") and name in sizes
         ]
@@ -105,7 +105,9 @@ class Scaling:
         self._record_stuck(growth.stuck, own_id)
         growing = [pool for pool in pools if pool.name in growth.sizes]
         grown = [self._grow(pool, growth.sizes[pool.name], growth.reasons[pool.name], own_id) for pool in growing]
-        if not any(grown) and not any(self._replace_failed(view, pool) for pool in pools):
+        relieved = self._shortages.find_relieved(state, able)
+        withdrawn = [self._withdraw(view, pool) for pool in relieved if pool not in growing]
+        if not any(grown + withdrawn) and not any(self._replace_failed(view, pool) for pool in pools):
             self._shrink(view, state, pools)
         self._clear_failures(control, own_id)
         self._last = self._now
@@ -118,20 +120,16 @@ class Scaling:
             self._down = {}
         self._down = {node.id: self._down.get(node.id, self._now) for node in all_nodes if node.state == "down"}
 
-    def _count_machines(
-        self, pool: str, limits: Mapping[str, Any], all_nodes: Iterable[Node], machines: Mapping[str, Machine]
-    ) -> tuple[int, int]:
-        """The number of the pool's machines that are ready and stay, and of those that run but do not work.
+    def _count_nodes(self, pool: str, all_nodes: Iterable[Node], machines: Mapping[str, Machine]) -> tuple[int, int]:
+        """The number of the pool's machines that are ready and stay, and of those whose node has been down for too long.
 
-        The latter have not joined in time, or their node has been down for too long. Machines that a group terminates
-        are not counted, because it starts others.
+        Machines that a group terminates are not counted, because it starts others.
         """
         leaving = {machine.instance for machine in machines.values() if machine.state in GONE}
         ours = [node for node in all_nodes if node.labels.get(LABEL_POOL) == pool and node.instance not in leaving]
         ready = {node.instance or node.id for node in ours if node.state in workload.PRESENT}
         down = {node.instance for node in ours if self._now - self._down.get(node.id, self._now) >= REBOOT_TIMEOUT}
-        late = self._unjoined.count_late(pool, limits["boot"], machines)
-        return len(ready), len((down & set(machines)) - ready) + late
+        return len(ready), len((down & set(machines)) - ready)
 
     def _note_new_types(self, control: Control, listed: list[Any], own_id: str) -> Control:
         """Record when the inventory has other machine types for a pool. Returns the new control object."""
@@ -140,12 +138,27 @@ class Scaling:
             return control
         return rules.swap(self._context.store, lambda stored: _with_types(stored, newest), own_id)[0]
 
-    def _pool(self, control: Control, name: str, size: int, present: tuple[int, int], listed: list[Any]) -> Pool:
-        limits, lost = control["pools"][name]["scale"], present[1]
-        coming = self._count_coming(name, size, limits, sum(present))
+    def _pool(
+        self,
+        control: Control,
+        name: str,
+        size: int,
+        all_nodes: list[Node],
+        machines: Mapping[str, Machine],
+        *,
+        listed: list[Any],
+    ) -> Pool:
+        limits = control["pools"][name]["scale"]
+        ready, down = self._count_nodes(name, all_nodes, machines)
+        unjoined = self._unjoined.count_late(name, limits["boot"], machines)
+        coming = self._count_coming(name, size, limits, ready + down + unjoined)
+        awaited = self._awaited[name]
+        overdue = len(awaited) - coming
+        refused = self._shortages.count_refused(name, awaited[0]) if coming else 0
+        starved = bool(refused or overdue or unjoined or control["scaled"].get(name, {}).get("failure"))
         known = _describe_machine(control, name, [raw for raw in listed if _pool_of(raw) == name])
-        late = len(self._awaited[name]) - coming + lost
-        return Pool(name, limits["max"], size, coming, known["facts"], known["resources"], late)
+        pool = Pool(name, limits["max"], size, coming, known["facts"], known["resources"], overdue + down + unjoined)
+        return pool._replace(refused=min(coming, max(0, refused - overdue)), starved=starved)
 
     def _count_coming(self, name: str, size: int, limits: Mapping[str, Any], present: int) -> int:
         """How many machines of the pool will still join. One that takes longer than `boot` is not expected any more."""
@@ -166,6 +179,17 @@ class Scaling:
         if removed is not None:
             early = self._context.clock.now() - removed < 2 * wait
             self._waits[name] = min(MAX_IDLE_TIME, 2 * wait) if early else idle
+
+    def _withdraw(self, view: Round, pool: Pool) -> bool:
+        """Cancel the request for machines that are no longer needed. A pool with data takes no risk of shrinking."""
+        least = max(view.control["pools"][pool.name]["scale"]["min"], pool.load)
+        own = [key for key, machine in view.machines.items() if machine.pool == pool.name]
+        if pool.size <= least or list_kept_machines(view.control, own) or not self._may_remove(view):
+            return False
+        size = self._shortages.withdraw(pool.name, least)
+        if size is not None:
+            self._decide(pool, size, "it got no machine, and its waiting tasks run in another pool", view.own_id)
+        return size is not None
 
     def _replace_failed(self, view: Round, pool: Pool) -> bool:
         """Remove a machine that did not join. At the pool's minimum, another one is started first, one round earlier."""

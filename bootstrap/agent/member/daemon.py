@@ -46,7 +46,7 @@ def text(
     *,
     agent: str = "",
     address: str = "",
-    leaving: bool = False,
+    leaving: str = "",
     log_limits: Mapping[str, str] | None = None,
 ) -> str:
     """The content of daemon.json, with labels for the machine and for the inventory's settings.
@@ -61,7 +61,7 @@ def text(
     both = mtu.add(merged, size)
     ours = {**({VERSION: agent} if agent else {}), INSTANCE: instance, SETTINGS: canonical(settings)}
     ours.update({DESCRIPTION_COUNTER: str(counter)} if counter else {})
-    ours.update({LEAVING: "true"} if leaving else {})
+    ours.update({LEAVING: leaving} if leaving else {})
     ours.update({mtu.LABEL: str(size)} if both != merged else {})
     ours.update({LOG_LIMITS: canonical(limits)} if limits else {})
     kept = [label for label in both.get("labels", []) if label.partition("=")[0] not in ours]
@@ -139,7 +139,8 @@ def _build_text(context: Context, instance: str, settings: dict[str, Any], their
     if str(settings.get(METRICS)).startswith(PRIVATE):
         private = context.metadata.identity().address
         address = private if mtu.find_interface(private) else ""
-    size, leaving = mtu.accepted(context), os.path.exists(_leaving_path(context))
+    size = mtu.accepted(context)
+    leaving = read_file(_leaving_path(context))
     return text(
         settings, instance, counter, theirs, size,
         agent=context.agent, address=address, leaving=leaving, log_limits=_find_log_limits(context),
@@ -150,9 +151,9 @@ def _leaving_path(context: Context) -> str:
     return os.path.join(context.paths.run, "leaving")
 
 
-def announce_leaving(context: Context, instance: str) -> None:
+def announce_leaving(context: Context, instance: str, deadline: float) -> None:
     """Give the engine the label LEAVING until the next boot. The managers see it within 20 seconds."""
-    replace_file(_leaving_path(context), "", lasting=False)
+    replace_file(_leaving_path(context), f"{deadline:.0f}", lasting=False)
     if write(context, instance):
         context.service.reload()
 

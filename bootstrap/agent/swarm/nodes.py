@@ -32,6 +32,7 @@ T = TypeVar("T")
 APPLIED = "bootstrap.availability"  # the availability that the leader set last: another one was set by an operator
 # While tasks are moved off a paused node: its earlier availability and a time, such as `active:1767225600`.
 EMPTYING = "bootstrap.emptying"
+DEADLINE = "bootstrap.deadline"  # when the tasks must have ended, because the group terminates the machine
 _ELECTION_TIMEOUT = 60.0  # seconds in which the managers elect a leader
 _MAX_VERSIONS = 10  # of the agent that the label of a node lists at most
 _MAX_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
@@ -64,8 +65,20 @@ class Node(NamedTuple):
     version: int = 0  # increases with each committed change, even an empty one
     agent: str | None = None  # the version of the agent when the engine started
     emptying: str = ""  # the label EMPTYING
-    leaving: bool = False  # its engine says that the cloud will terminate its machine in a moment
+    reclaimed: str = ""  # the engine's label LEAVING
     changed: str = ""  # the time of its last change
+
+    @property
+    def leaving(self) -> bool:
+        """True if the cloud is terminating its machine. Such a node never returns to service."""
+        return bool(self.reclaimed) or DEADLINE in self.labels
+
+    @property
+    def deadline(self) -> int | None:
+        """When the tasks of a leaving node must have ended, in seconds since 1970. Older agents announce no time."""
+        return min(
+            (int(text) for text in (self.reclaimed, self.labels.get(DEADLINE, "")) if text.isdecimal()), default=None
+        )
 
     @property
     def member(self) -> bool:
@@ -102,7 +115,7 @@ def parse(raw: dict[str, Any]) -> Node:
         agent=(engine.get("Labels") or {}).get(dockerd.VERSION),
         emptying=emptying,
         changed=raw.get("UpdatedAt") or "",
-        leaving=dockerd.LEAVING in (engine.get("Labels") or {}),
+        reclaimed=(engine.get("Labels") or {}).get(dockerd.LEAVING, ""),
     )
 
 
@@ -140,6 +153,12 @@ def change(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], object
                 raise
         else:
             return
+
+
+def return_to_service(engine: Engine, node_id: str, edit: Callable[[dict[str, Any]], object]) -> None:
+    """Like `change`, for an edit that ends a pause or a drain. A leaving node stays as it is."""
+    if not parse(engine.request("GET", f"/nodes/{node_id}")).leaving:
+        change(engine, node_id, edit)
 
 
 def ask_leader(clock: Clock, ask: Callable[[], T]) -> T:
@@ -290,7 +309,7 @@ def _identified(node: Node, seated: str | None, machines: Mapping[str, Machine])
         return known
     machine = machines.get(instance or "")
     hostname = machine.hostname if machine else node.hostname
-    return known._replace(hostname=hostname, daemon=None, agent=None, leaving=False)
+    return known._replace(hostname=hostname, daemon=None, agent=None, reclaimed="")
 
 
 def _identify_by_labels(node: Node, machines: Mapping[str, Machine]) -> tuple[str | None, bool]:

@@ -181,6 +181,7 @@ def manager_policy(scope: Scope) -> Document:
               scope.arn("autoscaling", "autoScalingGroup:*"), tagged),
         *_images(scope),
         *([allow("Scale", list(_SCALING), scope.pools, tagged)] if scope.scales else ()),  # not the groups of the managers
+        *([allow("Refusals", "autoscaling:DescribeScalingActivities", "*", here)] if scope.scales else ()),
         *([allow("Busy", "s3:GetObject", scope.objects("lock/operator.json"), own)] if scope.scales or scope.alerts else ()),
         *(_attaching(scope) if scope.disks else ()),
         *(_watching_snapshots(scope, here) if scope.watches_snapshots else ()),

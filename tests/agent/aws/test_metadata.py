@@ -10,7 +10,7 @@ import pytest
 from moto.core.models import DEFAULT_ACCOUNT_ID
 from moto.ec2.models import ec2_backends
 
-from bootstrap.agent.aws import fetch
+from bootstrap.agent.aws import fetch, shortages
 from bootstrap.agent.aws.fetch import Aws
 from bootstrap.agent.aws.metadata import AwsMetadata, _machine
 from bootstrap.agent.context import open_metadata
@@ -214,6 +214,25 @@ def test_the_leader_changes_the_size_of_a_pool(
     assert metadata.machines()[chosen.instance].taken_by == group
     cloud.faults.add(Fault("pages", "*", size=1))
     assert metadata.sizes() == {"jobs": 2}
+
+
+@pytest.mark.parametrize("starts", [False, True])
+def test_a_refused_request_is_withdrawn_unless_its_machine_starts(group, cloud, metadata, monkeypatch, starts):
+    cloud.faults.add(Fault("barren", group, message="There is no Spot capacity available."))
+    before = metadata.machines()
+    metadata.resize("jobs", 3)
+    assert metadata.count_unmet("jobs", before) == metadata.count_refused("jobs", time.time() - 60) == 1
+    assert metadata.count_refused("jobs", time.time() + 60) == 0
+    assert metadata.withdraw("jobs", 3) is None
+    read, late = shortages.read_size, set()
+    monkeypatch.setattr(shortages.time, "sleep", lambda _: late.update(["i-late"] * starts))
+    monkeypatch.setattr(
+        shortages, "read_size", lambda *given: (size := read(*given))._replace(staying=[*size.staying, *late])
+    )
+
+    assert metadata.withdraw("jobs", 0) == (None if starts else 2)
+
+    assert (metadata.sizes(), metadata.machines()) == ({"jobs": 2 + starts}, before)
 
 
 def test_a_machine_is_terminated_by_one_request(wire: Wire, metadata: AwsMetadata) -> None:

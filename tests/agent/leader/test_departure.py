@@ -217,7 +217,7 @@ def test_pre_drain_hooks_run_once(cluster: Cluster, scripts: list[tuple[str, str
 
 
 def test_a_spot_worker_leaves_at_once(cluster: Cluster, scripts: list[tuple[str, str]]) -> None:
-    """Two minutes are too short for a drain."""
+    """It has no tasks."""
     cluster.machines[WORKER] = cluster.machines[WORKER]._replace(state="terminating", taken_by="spot")
     cluster.hosts[WORKER].agent.tick()
     assert scripts == [("pre-drain", WORKER)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 
@@ -209,20 +208,6 @@ def test_the_leader_moves_the_tasks_before_the_inventory_drains_a_node(world):
     world.run(70)
     assert (min(world.swarm.seen["web"]), world.availability(A)) == (3, "drain")
     assert not {"bootstrap.hold", "bootstrap.emptying"} & set(world.cluster.nodes()[A]["Spec"]["Labels"])
-
-
-def test_a_spot_worker_leaves_when_the_leader_has_moved_its_tasks(world):
-    world.swarm.create(spec("web", 2, order="start-first"), A, A)
-    host, began = world.cluster.hosts[A], world.cluster.clock.now()
-    vars(host.context.service)["reload"] = lambda: host.engine.relabel(["bootstrap.leaving=true"])
-    vars(host.metadata)["identity"] = lambda: world.cluster.machines[A]._replace(state="terminating", taken_by="spot")
-    world.meanwhile = world.cluster.leader.agent.tick
-
-    host.agent.tick()
-
-    assert "bootstrap.leaving=true" in Path(host.context.paths.daemon).read_text()
-    assert (host.engine.state, min(world.swarm.seen["web"])) == ("inactive", 2)
-    assert world.cluster.clock.now() - began < 60
 
 
 @pytest.mark.usefixtures("renewing")

@@ -459,10 +459,14 @@ class Groups:
     def _delete_instances(self, call: Call) -> Resource:
         key = self._resources.key(call)
         chosen = self._chosen(call, key)
+        self._resources.ready(key)
+        for member in chosen:  # in one step with the size, so that the group neither adds nor chooses another one
+            member.action = "DELETING"
+        operation = self._shrink(call, key, len(chosen))
         for member in chosen:
             self._delete(key, member)
         self._hurry(call, chosen)
-        return self._shrink(call, key, len(chosen))
+        return operation
 
     def _abandon_instances(self, call: Call) -> Resource:
         key = self._resources.key(call)

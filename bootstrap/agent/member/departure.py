@@ -1,0 +1,81 @@
+"""What a machine does itself before the cloud terminates it. leader/departures.py has the leader's part."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import TYPE_CHECKING
+
+from bootstrap.agent.context import Context, membership_lock
+from bootstrap.agent.errors import RETRYABLE, explain, log
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.metadata import NOTICE_INTERVAL, SPOT, Machine
+from bootstrap.agent.protocol.names import TASK_LABEL
+
+from . import daemon, hooks
+from .stop_tasks import StopBeforeLeaving
+
+if TYPE_CHECKING:
+    import threading
+
+_SPOT_NOTICE = 120.0 - NOTICE_INTERVAL  # seconds that a spot worker has left when it finds its notice
+_SPOT_HOOK_TIMEOUT = 60.0
+SPOT_DRAIN_TIME = 45.0  # seconds before its end at which the leader drains it at the latest
+_SPOT_STOP_TIME = 30.0  # seconds before its end at which it signals the tasks that no drain has stopped
+
+
+class OwnDeparture:
+    """Runs the pre-drain hooks. A spot worker also passes its notice on, and leaves the swarm when its tasks have ended."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._scripts: threading.Thread | None = None
+
+    def prepare(self, me: Machine) -> None:
+        """Raises the engine's errors; the next tick tries again."""
+        context = self._context
+        self._start_hooks(me)
+        if me.taken_by != SPOT or me.role != "worker":
+            return
+        noticed = self._recall_notice()
+        self._announce(me, noticed + _SPOT_NOTICE)
+        self._await_tasks(noticed + _SPOT_NOTICE - _SPOT_STOP_TIME)
+        if self._scripts:
+            self._scripts.join(max(0.0, noticed + _SPOT_HOOK_TIMEOUT - context.clock.now()))
+        stop = StopBeforeLeaving(context)
+        while not stop.is_over():
+            context.clock.sleep(1)
+        log("this spot instance will be terminated: it leaves the swarm")
+        with membership_lock(context):
+            context.engine.leave()
+
+    def _start_hooks(self, me: Machine) -> None:
+        """Run the hooks once per boot."""
+        note = os.path.join(self._context.paths.run, "farewell")
+        if read_file(note):
+            return
+        replace_file(note, me.taken_by, lasting=False)
+        self._scripts = hooks.start_hooks(self._context, hooks.PRE_DRAIN, me)
+
+    def _recall_notice(self) -> float:
+        """When the notice was first seen, also by an earlier process of this boot."""
+        note = os.path.join(self._context.paths.run, "noticed")
+        with contextlib.suppress(ValueError):
+            return float(read_file(note))
+        now = self._context.clock.now()
+        replace_file(note, str(now), lasting=False)
+        return now
+
+    def _announce(self, me: Machine, end: float) -> None:
+        """Only the machine itself gets the cloud's notice. If this fails, as on a full disk, its tasks still get a signal."""
+        context = self._context
+        try:
+            with membership_lock(context):
+                daemon.announce_leaving(context, me.instance, context.clock.wall() + end - context.clock.now())
+        except RETRYABLE as error:
+            log(f"cannot pass the spot notice on to the leader: {explain(error)}")
+
+    def _await_tasks(self, end: float) -> None:
+        context = self._context
+        while context.engine.labelled("containers/json", TASK_LABEL) and context.clock.now() < end:
+            context.clock.sleep(1)
