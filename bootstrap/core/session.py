@@ -84,6 +84,7 @@ class Session:
     clock: Clock = field(default_factory=SystemClock)
     say: Callable[[str], None] = field(default=print, compare=False, repr=False)
     again: str = "up"  # the command that continues after a failure, with its options
+    compares_stacks: bool = True  # whether stacks and networks that differ from the inventory are problems
     _started: datetime = field(default_factory=lambda: datetime.now(UTC), compare=False, repr=False)
     _reported: dict[str, str] = field(default_factory=dict, compare=False, repr=False)  # last step of each machine
     _symptoms: dict[str, str] = field(default_factory=dict, compare=False, repr=False)  # see WaitSettings
@@ -212,7 +213,7 @@ class Session:
         outdated = [*self.provider.outdated(), *outdated_engines(self.cluster, view, instances)]
         if isinstance(view, View):
             outdated += outdated_settings(self.cluster, view, instances)
-            drift = drift_of(self.cluster, view)
+            drift = drift_of(self.cluster, view) if self.compares_stacks else drift
         document = status_document(
             self.placed,
             instances=instances,

@@ -236,7 +236,7 @@ class FakeSession:
             "zones": {zone: {"managers": 1, "workers": 0} for zone in self.cluster.zones}, "nodes": nodes,
             "unjoined": [], "outdated": [{"name": one.name, "why": one.why} for one in self.world.outdated],
             "tokens": {"rotated_at": None, "published_is_live": True}, "last_backup": None, "notes": [], "running": None,
-            "pools": {}, "services": None, "reserve": {}, "disks": [], "https": None, "backups": [], "homes": [],
+            "pools": {}, "services": None, "reserve": {}, "disks": [], "https": None, "backups": [], "homes": [], "images": [],
         }  # fmt: skip
 
     def scripts(self) -> Mapping[str, str]:

@@ -59,7 +59,7 @@ class Swarm:
         """{ID: (hostname, slot)} of a service's running tasks."""
         nodes = {one["ID"]: one for one in self.request("GET", "/nodes") if one["Status"]["State"] != "down"}
         return {
-            one["ID"]: (nodes[one["NodeID"]]["Description"]["Hostname"], one["Slot"])
+            one["ID"]: (nodes[one["NodeID"]]["Description"]["Hostname"], one.get("Slot"))
             for one in self.request("GET", "/tasks", filters=json.dumps({"service": [name]}))
             if one["Status"]["State"] == "running" and one["NodeID"] in nodes
         }

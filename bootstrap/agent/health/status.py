@@ -46,6 +46,7 @@ def describe_cluster(
         "reserve": {pool: dict(counts) for pool, counts in reserve.items()},
         "disks": [],
         "homes": [],
+        "images": [],
         "backups": [],
         "outdated": [],
         "tokens": _tokens(control, answered),

@@ -317,9 +317,12 @@ def exists(control: Control) -> bool:
     return control["phase"] != ABSENT
 
 
+STRICT_VERSION = 2
+
+
 def is_strict(inventory_version: int) -> bool:
     """Whether this version protects data, and refuses what version 1 only warns about. All new refusals ask this."""
-    return inventory_version >= 2
+    return inventory_version >= STRICT_VERSION
 
 
 def last_backup_time(control: Control) -> str | None:

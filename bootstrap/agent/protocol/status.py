@@ -88,6 +88,17 @@ class HomeStatus(TypedDict):
     retired: list[str]  # the machines and disks that were its home before
 
 
+class ImageStatus(TypedDict):
+    """An image that a pool on a cloud uses."""
+
+    pool: str
+    image: str
+    age_days: int | None  # None if the image is gone, or may not be read
+    machines: int  # with those in reserve
+    in_template: bool
+    withdrawn: bool
+
+
 class Status(TypedDict):
     """The whole document."""
 
@@ -107,6 +118,7 @@ class Status(TypedDict):
     reserve: dict[str, dict[str, int]]  # by pool: how many machines are wanted and ready
     disks: list[dict[str, Any]]  # see core/health/disks.py
     homes: list[HomeStatus]
+    images: list[ImageStatus]
     backups: list[dict[str, Any]]  # of data: see core/health/backups.py
     outdated: list[dict[str, str]]  # name and why
     tokens: dict[str, Any]  # rotated_at and published_is_live

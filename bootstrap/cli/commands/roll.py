@@ -13,7 +13,9 @@ from bootstrap.cli.options import file_argument, give_up_option, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.core.lookup import find_pool
 from bootstrap.core.operations.in_place import InPlace
+from bootstrap.core.operations.new_image import NewImages
 from bootstrap.core.operations.roll import Renewer, Step
+from bootstrap.core.phases.new_image import choose_images, describe_templates, patch_cluster, preview_images
 from bootstrap.core.phases.renewing import choose_renewer, describe_steps
 from bootstrap.core.phases.roll import preview_roll, roll_cluster
 from bootstrap.core.session import Session
@@ -21,6 +23,7 @@ from bootstrap.core.session import Session
 EXAMPLES = [
     "bootstrap roll prod.yml --dry-run",
     "bootstrap roll prod.yml",
+    "bootstrap roll prod.yml --new-image --yes",
     "bootstrap roll racks.yml --in-place --reboot",
 ]
 
@@ -28,6 +31,7 @@ EXAMPLES = [
 @verb(examples=EXAMPLES)
 @file_argument()
 @option("--pool", metavar="POOL", help="Renew only the machines of this pool, or `managers`.")
+@option("--new-image", is_flag=True, help="Replace the machines that lack the present image of their family.")
 @option("--in-place", is_flag=True, help="Upgrade Docker on the running machines instead of replacing them.")
 @option(
     "--reboot",
@@ -38,8 +42,9 @@ EXAMPLES = [
 @give_up_option
 @click.pass_obj
 def command(
-    run: Run, file: Path, *, pool: str | None, in_place: bool, reboot: bool, dry_run: bool, give_up: tuple[str, ...]
-) -> None:
+    run: Run, file: Path, *, pool: str | None, new_image: bool, in_place: bool, reboot: bool, dry_run: bool,
+    give_up: tuple[str, ...],
+) -> int:  # fmt: skip
     """Replace or upgrade outdated machines, so that the quorum and the services are kept.
 
     The command first applies the inventory, like `up`. Then it renews one worker as a test, the managers one at a time with the
@@ -48,29 +53,59 @@ def command(
 
     New machines replace the old ones. Hosts that the inventory lists (provider ssh) are always upgraded in place. There,
     --in-place also upgrades engines that bootstrap did not install.
+
+    --new-image patches the machines of a cloud, and applies nothing else of the inventory. It leaves out machines whose
+    data would be lost, and then exits with 1.
     """
     session = run.open(file, given_up=give_up)  # reads and checks the inventory
     if pool is not None:
         find_pool(session.cluster, pool)  # raises if there is none
+    if new_image:
+        return _patch(run, session, pool, choose_images(session, in_place=in_place or reboot), dry_run=dry_run)
     renewer = choose_renewer(session.cluster, in_place=in_place, reboot=reboot)
+    return _roll(run, file, session, pool, renewer, dry_run=dry_run)
+
+
+def _roll(run: Run, file: Path, session: Session, pool: str | None, renewer: Renewer, *, dry_run: bool) -> int:
     if dry_run:
         steps = preview_roll(session, RunConsole(run), pool, renewer)
         run.emit(_document(session, steps, [], renewer), describe_steps(steps))
-        return
+        return 0
     run.need_consent()
     run.warn(file)
     run.resume_with("roll", file)
     steps, replaced = roll_cluster(session, RunConsole(run), pool, renewer)
-    _report_result(run, session, steps, replaced, renewer)
-
-
-def _report_result(
-    run: Run, session: Session, steps: Sequence[Step], replaced: Sequence[dict[str, Any]], renewer: Renewer
-) -> None:
     result = _document(session, steps, replaced, renewer)
-    lines = [f"{entry['node']}: {entry['replaced']} was replaced by {entry['instance']}" for entry in replaced]
-    lines += [f"{entry['node']}: upgraded {_versions(entry)}" for entry in result["upgraded"]]
-    run.emit(result, "\n".join(lines) or describe_steps(steps))
+    run.emit(result, "\n".join(_describe_result(result)) or describe_steps(steps))
+    return 0
+
+
+def _patch(run: Run, session: Session, pool: str | None, renewer: NewImages, *, dry_run: bool) -> int:
+    if not dry_run:
+        run.need_consent()
+        run.resume_with("roll", session.cluster.path)
+    templates, steps, replaced = (preview_images if dry_run else patch_cluster)(session, RunConsole(run), pool, renewer)
+    left_out = [
+        {
+            "name": name,
+            "why": "; ".join(map(str, errors)),
+            "fix": run.complete_commands("; ".join(error.fix for error in errors)),
+        }
+        for name, errors in renewer.protected.items()
+    ]
+    result = {**_document(session, steps, replaced, renewer), "templates": templates, "left_out": left_out}
+    lines = describe_templates(templates)
+    lines += [describe_steps(steps)] if dry_run and steps else _describe_result(result)
+    lines += [f"{entry['name']} keeps its old image: {entry['why']}\n  {entry['fix']}" for entry in left_out]
+    run.emit(result, "\n".join(lines) or "all machines have the present image")
+    return 1 if left_out and not dry_run else 0
+
+
+def _describe_result(result: dict[str, Any]) -> list[str]:
+    lines = [
+        f"{entry['node']}: {entry['replaced']} was replaced by {entry['instance']}" for entry in result["replaced"]
+    ]
+    return lines + [f"{entry['node']}: upgraded {_versions(entry)}" for entry in result["upgraded"]]
 
 
 def _versions(upgraded: dict[str, str]) -> str:

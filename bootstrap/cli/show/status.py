@@ -10,7 +10,7 @@ import click
 
 from bootstrap.agent.protocol.backups import DUMP
 from bootstrap.agent.protocol.names import LABEL_INSTANCE
-from bootstrap.agent.protocol.status import HomeStatus, NodeStatus, ProblemEntry, Status, StatusProblem
+from bootstrap.agent.protocol.status import HomeStatus, ImageStatus, NodeStatus, ProblemEntry, Status, StatusProblem
 from bootstrap.agent.protocol.text import format_size, format_stamp
 from bootstrap.cli.show.plan import ROLL_HINT
 from bootstrap.cli.show.tables import Column, table
@@ -32,6 +32,7 @@ COLUMNS = (
 DISKS = (Column("DISK"), Column("ZONE", 3), Column("SIZE"), Column("FREE", 2), Column("MACHINE"), Column("LAST SNAPSHOT", 1),
          Column("ID", 4, fold=False))  # fmt: skip
 HOMES = (Column("VOLUME"), Column("HOME"), Column("SERVICES", 1), Column("RETIRED ON", 2))
+IMAGES = (Column("POOL"), Column("IMAGE"), Column("AGE"), Column("USED BY", 1))
 SITES = (Column("SITE"), Column("SERVICES", 1), Column("TLS", 3), Column("CERTIFICATE"), Column("EXPIRES", 2))
 BACKUPS = (Column("BACKUP"), Column("KIND", 2), Column("AGE"), Column("SIZE"), Column("DUE", 1), Column("LOADED", 1))
 MAX_NAMES = 6  # names in one line
@@ -43,6 +44,8 @@ def text(document: Status, room: int) -> str:
     parts = []
     if document["nodes"]:
         parts.append(table(COLUMNS, [_row(node) for node in document["nodes"]], room, _paint))
+    if document["images"]:
+        parts.append(table(IMAGES, [_image_row(image) for image in document["images"]], room))
     if document["disks"]:
         parts.append(table(DISKS, [_disk_row(disk) for disk in document["disks"]], room, _paint))
     if document["homes"] and document["nodes"]:
@@ -123,6 +126,13 @@ def _disk_row(disk: Mapping[str, Any]) -> list[str]:
         disk["last_snapshot"] or "none",
         disk["id"],
     ]
+
+
+def _image_row(image: ImageStatus) -> list[str]:
+    unknown = "withdrawn" if image["withdrawn"] else "unknown"
+    age = unknown if image["age_days"] is None else f"{image['age_days']}d"
+    users = ["template"] * image["in_template"] + [_count(image["machines"], "machine")] * bool(image["machines"])
+    return [image["pool"], image["image"], age, ", ".join(users)]
 
 
 def _home_row(home: HomeStatus) -> list[str]:

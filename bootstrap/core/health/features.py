@@ -17,6 +17,7 @@ from bootstrap.core.health import (
     backups,
     disks,
     https,
+    images,
     logs,
     unapplied,
 )
@@ -36,7 +37,7 @@ class Feature(NamedTuple):
 
     check: Callable[[InventoryFacts, Provider], FeatureHealth | None]
     when: When
-    key: Literal["backups", "disks", "homes", "https"] | None = None  # of its document in the status
+    key: Literal["backups", "disks", "homes", "https", "images"] | None = None  # of its document in the status
     causes_others: bool = False  # its problems are listed first
 
 
@@ -60,6 +61,7 @@ FEATURES = (
     Feature(backups.describe_backups, When.ALWAYS, "backups"),
     Feature(_check_faults, When.REPORT, causes_others=True),
     Feature(background.check_setbacks, When.REPORT),
+    Feature(images.check_images, When.REPORT, "images", causes_others=True),
     Feature(unapplied.check_networks, When.REPORT),
     Feature(unapplied.check_variables, When.REPORT),
     Feature(alerts.check_alerts, When.REPORT),

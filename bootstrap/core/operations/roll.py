@@ -112,12 +112,12 @@ class NewMachines:
     command, doing = "roll", "replacing"
 
     def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
-        return find_outdated(session, pool)
+        return find_outdated(session, pool, {entry.name: entry.why for entry in session.provider.outdated()})
 
     def check(self, session: Session, left: Sequence[OutdatedMember], pool: str | None) -> None:
         if managers := [member.name for member in left if member.manager and member.works]:
             refuse_pair(session.cluster, managers[0])
-        _check_engines(session, pool)
+        _check_engines(session, pool, left)
 
     def renew(self, session: Session, step: Step, parallel: int, *, leader_stays: bool) -> Generator[Event, None, Step]:
         guard_machines(session, [member.instance.id for member in step if member.instance], Fate.DELETED)
@@ -144,10 +144,10 @@ def plan_roll(session: Session, pool: str | None, renewer: Renewer = NEW_MACHINE
     return all_steps(left, _batches(session))
 
 
-def _check_engines(session: Session, pool: str | None) -> None:
+def _check_engines(session: Session, pool: str | None, left: Sequence[OutdatedMember]) -> None:
     """Raise BootstrapError if the new engines do not work together with the present ones."""
     view, machines = session.ask(), {machine.id: machine for machine in session.provider.instances()}
-    old = {machine.name for machine in session.provider.outdated()}
+    old = {machine.name for machine in session.provider.outdated()} | {member.name for member in left}
     engines = [
         Engine(machine.hostname, machine.pool, str(node["engine"]), machine.hostname in old)
         for node in view.nodes
@@ -157,9 +157,8 @@ def _check_engines(session: Session, pool: str | None) -> None:
     refuse_upgrade(session.cluster, session.provider.control(), engines, encrypted, pool)
 
 
-def find_outdated(session: Session, pool: str | None) -> list[OutdatedMember]:
-    """The outdated machines by name, of all pools or only one. BootstrapError if no manager responds."""
-    why = {entry.name: entry.why for entry in session.provider.outdated()}
+def find_outdated(session: Session, pool: str | None, why: Mapping[str, str]) -> list[OutdatedMember]:
+    """The machines whose hostname has a reason, of all pools or only one. BootstrapError if no manager responds."""
     there = [machine for machine in session.provider.instances() if machine.state != "terminating"]
     machines = [machine for machine in there if pool in {None, machine.pool} and machine.hostname in why]
     if not machines:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from bootstrap.agent.data_guard import Fate
 from bootstrap.core.operations.homes import guard_machines
 from bootstrap.core.operations.in_place import InPlace
-from bootstrap.core.operations.roll import NEW_MACHINES, Renewer, Step, plan_roll, roll
+from bootstrap.core.operations.roll import NEW_MACHINES, NewMachines, Renewer, Step, plan_roll, roll
 from bootstrap.core.operations.successors import describe_absence
 from bootstrap.core.operations.tasks import list_closed_ports, list_interruptions, spread_after
 from bootstrap.core.phases.console import Console
@@ -37,7 +37,7 @@ def complete_upgrades(session: Session, console: Console, renewer: Renewer) -> N
 
 def guard_outdated(session: Session, plan: Plan, pool: str | None, renewer: Renewer) -> None:
     """Raise BootstrapError before the plan is applied if the machines that are replaced after it have data."""
-    if renewer is NEW_MACHINES and not plan.unknown:
+    if isinstance(renewer, NewMachines) and not plan.unknown:
         instances = [member.instance.id for member in renewer.find(session, pool) if member.instance]
         guard_machines(session, instances, Fate.DELETED)
         require_possible(refuse_new_homes(plan, instances, session.cluster.given_up))
@@ -52,7 +52,7 @@ def renew_outdated(
     if not steps:
         return steps, before
     console.explain("\n".join([describe_steps(steps), *list_consequences(session, steps, renewer)]))
-    if renewer is NEW_MACHINES:
+    if isinstance(renewer, NewMachines):
         console.confirm("replace these machines? Their disks are deleted", kept="no machine was replaced")
     else:
         console.confirm(
@@ -76,11 +76,13 @@ def list_consequences(session: Session, steps: Sequence[Step], renewer: Renewer)
     names = {member.name for step in steps for member in step}
     nodes = [node for node in session.nodes() if node["hostname"] in names] if names else []
     instances = [member.instance.id for step in steps for member in step if member.instance]
-    volumes = guard_machines(session, instances, Fate.DELETED if renewer is NEW_MACHINES else Fate.STAYS)
+    volumes = guard_machines(session, instances, Fate.DELETED if isinstance(renewer, NewMachines) else Fate.STAYS)
     absences = [describe_absence(session, step) for step in steps]
-    if renewer is not NEW_MACHINES:
+    if not isinstance(renewer, NewMachines):
         absences = [Absence(absence.nodes) for absence in absences]
-    closed = list_closed_ports(session, [] if renewer is NEW_MACHINES else [node["hostname"] for node in nodes])
+    closed = list_closed_ports(
+        session, [] if isinstance(renewer, NewMachines) else [node["hostname"] for node in nodes]
+    )
     return [*volumes, *list_interruptions(session, absences), *closed]
 
 

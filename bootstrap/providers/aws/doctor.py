@@ -11,11 +11,12 @@ from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding, Outcome, attempt
 from bootstrap.providers.aws.machines import limits
 from bootstrap.providers.aws.machines.account import check_limits
-from bootstrap.providers.aws.machines.launch_templates import Catalogue
+from bootstrap.providers.aws.machines.catalogue import Catalogue
 from bootstrap.providers.fleet import check_zones
+from bootstrap.providers.images import HasImages, check_image
 
 
-def checks(cluster: Cluster, aws: Aws, placed: Callable[[], Cluster]) -> Iterator[Finding]:
+def checks(cluster: Cluster, aws: Aws, placed: Callable[[], Cluster], images: HasImages) -> Iterator[Finding]:
     """All checks. Without valid credentials, only the first. `placed` returns the cluster with its zones."""
     (account,) = attempt("credentials", lambda: f"valid for account {aws.account}")
     yield account
@@ -24,7 +25,7 @@ def checks(cluster: Cluster, aws: Aws, placed: Callable[[], Cluster]) -> Iterato
     yield from attempt("zones", lambda: _zones(placed(), aws))
     catalogue = Catalogue(aws)
     for pool in cluster.groups:
-        yield from attempt("machines", partial(_machines, catalogue, pool), pool.name)
+        yield from attempt("machines", partial(_machines, catalogue, images, pool), pool.name)
     yield from attempt("quota", lambda: check_limits(cluster, aws))
 
 
@@ -40,5 +41,6 @@ def _zones(cluster: Cluster, aws: Aws) -> str:
     return check_zones(cluster, cluster.groups, offered, aws.region, fix=lambda: limits.zone_advice(cluster, offered))
 
 
-def _machines(catalogue: Catalogue, pool: Pool) -> str:
-    return f"{', '.join(pool.machines)} boot from {catalogue.image(pool.image or '', pool.machines).id}"
+def _machines(catalogue: Catalogue, images: HasImages, pool: Pool) -> str:
+    catalogue.image(pool.image or "", pool.machines)  # raises if the next template would not work
+    return f"{', '.join(pool.machines)} boot from {check_image(images, pool)}"

@@ -26,11 +26,12 @@ from bootstrap.providers.aws.machines import instances, limits, scaling_groups, 
 from bootstrap.providers.aws.machines.access import SsmAccess, open_access
 from bootstrap.providers.aws.machines.access_check import check_access
 from bootstrap.providers.aws.machines.account import check_limits
+from bootstrap.providers.aws.machines.catalogue import Catalogue, describe_images
 from bootstrap.providers.aws.machines.instances import AwsHost
 from bootstrap.providers.aws.machines.launch_templates import (
-    Catalogue,
     LaunchTemplate,
     existing_templates,
+    find_used_images,
     wanted_templates,
 )
 from bootstrap.providers.aws.machines.refusals import PERMANENT_ERRORS
@@ -48,6 +49,7 @@ from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, with_dependencies
 from bootstrap.providers.disks import purged_disks, with_former_disks
 from bootstrap.providers.entry import balanced_pool, entry_machines
+from bootstrap.providers.images import BootImage, PoolImages, is_family
 from bootstrap.providers.object_store import existing_control
 from bootstrap.remote.runner import Runner
 from bootstrap.userdata import NodeTarget
@@ -61,7 +63,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
 
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, zones, machine types, images and the account's vCPU quota."""
-        return doctor.checks(self.cluster, self.api, self.placed)
+        return doctor.checks(self.cluster, self.api, self.placed, self)
 
     def check_account(self) -> Iterable[Finding]:
         return doctor.check_account(self.cluster, self.api)
@@ -207,6 +209,16 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
             if template.pool == pool:
                 template.add_version()
         self._updated.add(pool)
+
+    def used_images(self) -> Mapping[str, PoolImages]:
+        return find_used_images(self.cluster, self._context)
+
+    def describe_images(self, images: Collection[str]) -> Mapping[str, BootImage]:
+        return describe_images(self.api, images)
+
+    def present_image(self, pool: Pool) -> str:
+        image = pool.image or ""
+        return Catalogue(self.api).image(image, pool.machines).id if is_family(image) else image
 
     def _mark(self, instance: Instance, word: str) -> None:
         instances.set_leaving(self._context, instance.id, word)

@@ -12,13 +12,17 @@ from bootstrap.model.finding import Finding, attempt, warn
 from bootstrap.providers.gcp.account import check_apis, check_offers
 from bootstrap.providers.gcp.context import settings_of
 from bootstrap.providers.gcp.identity import account_email, pulls_with_own_login
-from bootstrap.providers.gcp.machines import offers
 from bootstrap.providers.gcp.state.readers import check_readers
 from bootstrap.providers.gcp.state.store import bucket_of
+from bootstrap.providers.images import HasImages, check_image
 
 
 def checks(
-    cluster: Cluster, gcp: Gcp, check_quota: Callable[[], Iterable[Finding]], control: Callable[[], Control | None]
+    cluster: Cluster,
+    gcp: Gcp,
+    check_quota: Callable[[], Iterable[Finding]],
+    control: Callable[[], Control | None],
+    images: HasImages,
 ) -> Iterator[Finding]:
     """All checks. Without valid credentials, only the first."""
     (access,) = attempt("credentials", lambda: _project(gcp))
@@ -28,7 +32,7 @@ def checks(
     yield from attempt("apis", lambda: check_apis(cluster, gcp))
     yield from attempt("zones", lambda: check_offers(cluster, gcp))
     for pool in cluster.groups:
-        yield from attempt("machines", partial(_machine, gcp, cluster, pool), pool.name)
+        yield from attempt("machines", partial(_machine, images, pool), pool.name)
     yield from attempt("quota", check_quota)
     yield from attempt("registries", lambda: check_registry_roles(cluster, control()))
     yield from attempt("backups", lambda: check_readers(bucket_of(cluster, gcp)))
@@ -48,6 +52,5 @@ def _project(gcp: Gcp) -> str:
     return f"valid for project {project['projectId']}"
 
 
-def _machine(gcp: Gcp, cluster: Cluster, pool: Pool) -> str:
-    image = offers.image_url(gcp, cluster, pool)
-    return f"{pool.machines[0]} boots from {image.rsplit('/', 1)[-1]}"
+def _machine(images: HasImages, pool: Pool) -> str:
+    return f"{pool.machines[0]} boots from {check_image(images, pool)}"

@@ -29,6 +29,7 @@ from bootstrap.providers.gcp.identity import existing_accounts, policies, wanted
 from bootstrap.providers.gcp.logs import existing_log, read_log
 from bootstrap.providers.gcp.machines import disk_groups, disks, groups, instances, offers, quotas, setbacks, snapshots
 from bootstrap.providers.gcp.machines.backends import refuse_backends
+from bootstrap.providers.gcp.machines.images import describe_image, resolve
 from bootstrap.providers.gcp.machines.instances import GcpHost
 from bootstrap.providers.gcp.machines.tags import existing_tag, wanted_tag
 from bootstrap.providers.gcp.machines.targets import find_targets
@@ -57,6 +58,7 @@ from bootstrap.providers.gcp.state.bucket import (
 )
 from bootstrap.providers.gcp.state.secrets import existing_secrets, wanted_secrets
 from bootstrap.providers.gcp.state.store import GcsBucket, GcsLock, bucket_of, lock_file
+from bootstrap.providers.images import BootImage, PoolImages
 from bootstrap.providers.object_store import existing_control
 from bootstrap.userdata import NodeTarget
 
@@ -78,7 +80,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, APIs, zones, machine types, images and the quota for CPUs."""
-        return doctor.checks(self.cluster, self.api, self._check_quota, self.control)
+        return doctor.checks(self.cluster, self.api, self._check_quota, self.control, self)
 
     def check_account(self) -> Iterable[Finding]:
         return account.check_account(self.cluster, self.api, self._check_quota)
@@ -270,6 +272,15 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     def update_template(self, pool: str) -> None:
         """Create a new template, unless the present one is the same, and let the pool's groups use it."""
         self._template(pool).create()
+
+    def used_images(self) -> Mapping[str, PoolImages]:
+        return instances.find_used_images(self._context)
+
+    def describe_images(self, images: Collection[str]) -> Mapping[str, BootImage]:
+        return {image: describe_image(self.api, image) for image in images}
+
+    def present_image(self, pool: Pool) -> str:
+        return resolve(self.api, offers.image_url(self.api, self.cluster, pool))
 
     def unmark_successors(self, pool: str) -> None:
         for machine in instances.find_machines(self._context):

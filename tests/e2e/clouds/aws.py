@@ -67,6 +67,9 @@ class Aws(Simulated):
     def exhaust(self, zone: str) -> None:
         self.lab.break_with(Fault("exhausted", zone=f"{self.lab.region}{zone}"))
 
+    def exhaust_pool(self, group: str, machine: str) -> None:
+        self.lab.break_with(Fault("barren", group, message=f"We currently do not have sufficient {machine} capacity."))
+
     def heal(self) -> None:
         self.lab.heal()
 

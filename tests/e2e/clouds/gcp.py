@@ -9,6 +9,7 @@ from typing import Any
 
 from bootstrap.lab.records import HostRecord
 from tests.e2e.clouds.simulated import LATE, Simulated
+from tests.e2e.face import eventually
 from tests.simulators.gcp.faults import Fault
 from tests.simulators.gcp.lab import COMPUTE, PROJECT, LabGcp
 
@@ -51,6 +52,15 @@ class Gcp(Simulated):
         """A machine that is deleted in Google's console is also replaced, after its graceful shutdown."""
         self.lab.delete(self._instance(hostname))
 
+    def refresh(self, hostname: str) -> None:
+        """As a rolling replacement does, with a new name."""
+        old = self._instance(hostname)
+        group = hostname.rpartition("-")[0]
+        self.resize(group, self.size(group) + 1)
+        path = f"{COMPUTE}/regions/{self.lab.region}/instanceGroupManagers/{group}"
+        eventually("the group has grown", lambda: not self.lab.get(path)["status"]["isStable"])
+        self.lab.ask("POST", f"{path}/deleteInstances", {"instances": [old["selfLink"]]})
+
     def terminate(self, hostname: str) -> None:
         self.lab.delete(self._instance(hostname), graceful=False)
 
@@ -63,6 +73,9 @@ class Gcp(Simulated):
 
     def exhaust(self, zone: str) -> None:
         self.lab.break_with(Fault("exhausted", zone=f"{self.lab.region}-{zone}"))
+
+    def exhaust_pool(self, group: str, machine: str) -> None:
+        self.lab.break_with(Fault("sold-out", machine))
 
     def heal(self) -> None:
         self.lab.heal()

@@ -33,6 +33,7 @@ class Simulated(ABC):
     provider: ClassVar[str]
     group: ClassVar[str]  # kind of the groups of machines in a plan
 
+    lab: LabCloud | LabGcp
     folder: Path  # for inventories and the user's home directory
     cidr: str  # addresses that hosts can have
 
@@ -77,6 +78,18 @@ class Simulated(ABC):
     @abstractmethod
     def replace(self, hostname: str) -> None:
         """Let a group terminate a machine, which it then replaces."""
+
+    def refresh(self, hostname: str) -> None:
+        """The same, but the group starts the successor at once."""
+        self.replace(hostname)
+
+    def publish_images(self, days: int = 0, *, withdraw: bool = False) -> None:
+        """Give each family a new image of this age. With `withdraw`, no machine can start from its others."""
+        self.lab.ask("POST", "lab/images", {"days": days, "withdraw": withdraw})
+
+    @abstractmethod
+    def exhaust_pool(self, group: str, machine: str) -> None:
+        """Let no machine start in this group, which is the only one with this machine type."""
 
     @abstractmethod
     def terminate(self, hostname: str) -> None:

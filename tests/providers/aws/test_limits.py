@@ -18,8 +18,8 @@ from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
+from bootstrap.providers.aws.machines.catalogue import Catalogue
 from bootstrap.providers.aws.machines.instances import find_machines
-from bootstrap.providers.aws.machines.launch_templates import Catalogue
 from bootstrap.providers.aws.provider import AwsProvider
 from tests.fakes.clock import FakeClock
 from tests.simulators.aws.overlay import Cloud, Fault, install

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import base64
+import copy
 import hashlib
 import re
 from collections.abc import Iterator
+from datetime import timedelta
 from typing import Any
 
+from moto.core.models import DEFAULT_ACCOUNT_ID
 from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 from moto.core.responses import ActionResult, BaseResponse, EmptyResult
 from moto.core.types import Base64EncodedString
@@ -26,7 +29,7 @@ from moto.ec2.responses.monitoring import Monitoring
 from moto.ec2.utils import parse_user_data
 from moto.s3.models import S3Backend
 from moto.servicequotas.models import ServiceQuotasBackend
-from moto.ssm.models import Parameter, ParameterDict
+from moto.ssm.models import Parameter, ParameterDict, ssm_backends
 
 from tests.simulators.aws.cloud import current
 from tests.simulators.aws.patches import replaces
@@ -310,6 +313,20 @@ def publish(original: Any, self: Any, key: str) -> None:
             self.account_id, key, image, "String", None, None, None, utcnow(), 1, data_type="aws:ec2:image"
         )
     ]
+
+
+def publish_images(days: int = 0, *, withdraw: bool = False) -> None:
+    """Each family that was ever read gets an image of this age. With `withdraw`, its others are deregistered."""
+    for region, backend in ec2_backends[DEFAULT_ACCOUNT_ID].items():
+        older = [image for image in backend.amis.values() if image.name in PUBLISHED]
+        for old in {image.name: image for image in older}.values():
+            new = copy.copy(old)
+            new.id = f"ami-{hashlib.sha256(old.id.encode()).hexdigest()[:17]}"
+            new.creation_date = utcnow() - timedelta(days=days)
+            backend.amis[new.id] = new
+            ssm_backends[DEFAULT_ACCOUNT_ID][region]._parameters[old.name][-1].value = new.id
+        for old in older if withdraw else ():
+            del backend.amis[old.id]
 
 
 @replaces(Instance, "reboot", closes="a reboot does nothing")

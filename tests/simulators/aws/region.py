@@ -17,7 +17,7 @@ from bootstrap.lab.metadata import Handler, Response
 from bootstrap.lab.records import LanRecord
 from tests.fakes.authority import issue
 from tests.simulators.aws.cloud import Allowance, Call, Cloud, Fault, describe_call
-from tests.simulators.aws.ec2 import have_zones
+from tests.simulators.aws.ec2 import have_zones, publish_images
 from tests.simulators.aws.hardware import Booter, Hardware
 from tests.simulators.aws.metadata_service import Ec2Tree
 from tests.simulators.aws.overlay import raised
@@ -65,6 +65,8 @@ class Desk:
         if path == "allowance":
             self._cloud.allowance = Allowance(**given)
             return None
+        if path == "images":
+            return publish_images(**given)
         if path == "notices":
             return self._tree.notices.update(given)
         raise NotImplementedError(path)

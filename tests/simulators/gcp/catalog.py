@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from tests.simulators.gcp.calls import Call
@@ -73,6 +74,8 @@ class Catalog:
         self.zones = [f"{region}-{letter}" for letter in zones]
         self.types = {zone: dict(TYPES) for zone in self.zones}
         self.quotas = GLOBAL | REGIONAL
+        self.images = [(*family, name) for family, name in IMAGES.items()]  # the newest of a family comes first
+        self.deprecated: dict[str, str] = {}  # the states of images by name
         resources.charge = self._charge
         self.methods = {
             "zones.get": self._zone,
@@ -110,7 +113,7 @@ class Catalog:
     def image(self, path: str) -> dict[str, Any]:
         """An image by its own name or by its family's."""
         _, project, _, _, *rest = path.split("/")
-        for (owner, family), name in IMAGES.items():
+        for owner, family, name in self.images:
             if owner == project and rest in (["family", family], [name]):
                 return {
                     "kind": "compute#image",
@@ -121,9 +124,28 @@ class Catalog:
                     "creationTimestamp": f"{name[-8:-4]}-{name[-4:-2]}-{name[-2:]}T00:00:00.000-08:00",
                     "diskSizeGb": "10",
                     "status": "READY",
+                    **({"deprecated": {"state": self.deprecated[name]}} if name in self.deprecated else {}),
                     "selfLink": f"{ROOT}projects/{project}/global/images/{name}",
                 }
         raise missing(path)
+
+    def publish(self, days: int = 0, *, withdraw: bool = False) -> None:
+        """Each family gets an image of this age. Its others are deprecated, or with `withdraw` obsolete."""
+        self.deprecated |= {name: "OBSOLETE" if withdraw else "DEPRECATED" for _, _, name in self.images}
+        end = f"r{len(self.images)}-v{datetime.now(UTC) - timedelta(days=days, hours=8):%Y%m%d}"
+        self.images[:0] = [(*family, f"{family[1]}-{end}") for family in IMAGES]
+
+    def boot_from(self, url: str) -> str:
+        """The URL of the image that a new disk gets. Those of other projects than the catalog's always exist."""
+        path = url.removeprefix(ROOT)
+        if path.split("/")[1] not in {owner for owner, _, _ in self.images}:
+            return ROOT + path
+        image = self.image(path)
+        if self.deprecated.get(image["name"]) == "OBSOLETE":
+            raise OperationFailed(
+                "INVALID_USAGE", f"The resource '{path}' is obsolete.  New uses are not allowed.", 400
+            )
+        return str(image["selfLink"])
 
     def spend(self, metric: str, more: float) -> None:
         """Fail an operation for which a quota is too low."""
@@ -206,7 +228,7 @@ class Catalog:
 
     def _images(self, call: Call) -> dict[str, Any]:
         project = call.get("project")
-        names = [name for (owner, _), name in IMAGES.items() if owner == project]
+        names = [name for owner, _, name in self.images if owner == project]
         return self._listed(call, "image", [self.image(f"projects/{project}/global/images/{name}") for name in names])
 
     def _listed(self, call: Call, kind: str, every: list[dict[str, Any]]) -> dict[str, Any]:

@@ -23,6 +23,7 @@ class Fault:
     - forbidden: the caller lacks the call's permission
     - policy: an organisation policy forbids the calls
     - exhausted: `zone` has no machines left
+    - sold-out: no zone has the machine type that is given in place of a method
     - silent: `zone` does not answer, so lists of all zones lack its resources
     - late-iam: new service accounts and bindings take effect after `seconds`
     - late-health: a new target of a backend service is unhealthy for `seconds`

@@ -39,6 +39,8 @@ class Instances:
         self._serials = itertools.count(1)
         self.watchers: list[Watcher] = []
         self.ended: Callable[[str], None] = lambda _: None  # the groups replace their instances
+        self._boot_disks: dict[str, Resource] = {}
+        resources.implied["disks"] = lambda: [disk for key, disk in self._boot_disks.items() if key in resources]
         resources.prepare["instances"] = self._prepare
         resources.views["instances"] = _with_fingerprints
         self.methods = {
@@ -68,7 +70,9 @@ class Instances:
         if kind not in self._catalog.types[zone]:
             raise OperationFailed("RESOURCE_NOT_FOUND", f"The resource '{zone}/machineTypes/{kind}' was not found", 404)
         self._check_disks(properties["disks"], zone, kind)
-        if self._resources.faults.take("exhausted", zone=zone):
+        boot = properties["disks"][0].get("initializeParams", {})
+        image = {"sourceImage": self._catalog.boot_from(boot["sourceImage"])} if "sourceImage" in boot else {}
+        if self._resources.faults.take("exhausted", zone=zone) or self._resources.faults.take("sold-out", kind):
             raise OperationFailed("ZONE_RESOURCE_POOL_EXHAUSTED", STOCKOUT.format(zone=zone), 503)
         for account in properties.get("serviceAccounts", []):
             if not self.has_account(account["email"]):
@@ -78,6 +82,8 @@ class Instances:
         parent = f"projects/{self._resources.project}/zones/{zone}"
         body = properties | {"name": name, "machineType": f"{ROOT}{parent}/machineTypes/{kind}"}
         self._resources.add(key := f"{parent}/instances/{name}", body)
+        disk = {"name": name, "zone": ROOT + parent, "selfLink": f"{ROOT}{parent}/disks/{name}", "users": [ROOT + key]}
+        self._boot_disks[key] = {**disk, **image, "labels": boot.get("labels", {})}
         self.serials[key] = next(self._serials)
         if former is not None:
             self._inherit(self._resources[key], former)

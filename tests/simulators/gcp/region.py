@@ -80,10 +80,10 @@ class Desk:
                 {"id": one.id, "path": one.path, "principal": one.principal, "status": one.status}
                 for one in gcp.calls[int(names[0]) :]
             ]
-        if what == "tunnel":
-            return tunnel(gcp, names[0], int(names[1]))
-        if what == "targets":
-            return gcp.targets(names[0])
+        if what in {"tunnel", "targets"}:
+            return tunnel(gcp, names[0], int(names[1])) if what == "tunnel" else gcp.targets(names[0])
+        if what == "images":
+            return gcp.catalog.publish(**given)
         if what == "faults":
             return gcp.faults.append(Fault(**given)) if method == "POST" else gcp.faults.clear()
         if what in {"snapshots", "new-account"}:

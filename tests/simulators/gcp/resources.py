@@ -42,6 +42,9 @@ class Resources(dict[str, Resource]):
         self.companions: dict[str, str] = {}  # the instance group of each manager, which goes with it
         self.charge: Callable[[str], None] = lambda _: None  # fails an operation if a quota is exceeded
         self.prepare: dict[str, Callable[[str, Resource], None]] = {}  # checks and defaults of new resources
+        self.implied: dict[
+            str, Callable[[], list[Resource]]
+        ] = {}  # by collection: parts of others, only in aggregated lists
         self.views: dict[str, Callable[[str, Resource], Resource]] = {}  # what is computed when one is read
         self.changed: dict[str, Callable[[str], None]] = {}  # runs after a resource was created or changed
         self.before_delete: dict[str, Callable[[str], None]] = {}
@@ -79,8 +82,8 @@ class Resources(dict[str, Resource]):
     def aggregated_list(self, call: Call) -> Resource:
         """The resources by scope, such as `zones/europe-west3-a`. A scope without any has a warning."""
         collection = call.path.rsplit("/", 1)[1]
-        every = [key for key in sorted(self) if collection_of(key) == collection]
-        items, token = page(call, chosen(call, [self.read(key) for key in every]), self.page_size)
+        every = [self.read(key) for key in sorted(self) if collection_of(key) == collection]
+        items, token = page(call, chosen(call, every + self.implied.get(collection, list)()), self.page_size)
         scopes: Resource = {scope: {"warning": _nothing(scope)} for scope in self._scopes()}
         for item in items:
             scope = "/".join(item["selfLink"].removeprefix(ROOT).split("/")[2:-2])

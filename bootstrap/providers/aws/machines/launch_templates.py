@@ -5,17 +5,15 @@ from __future__ import annotations
 import base64
 import gzip
 import json
-import re
 import zlib
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.aws.fetch import agent_key
+from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol.names import DATA_DEVICE, XEN_DATA_DEVICE
-from bootstrap.clouds import or_none
-from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers import provider_named
@@ -29,10 +27,12 @@ from bootstrap.providers.aws.context import (
     STORE,
     TEMPLATE,
     AwsContext,
+    list_instances,
     node_target,
     settings_of,
     tags_of,
 )
+from bootstrap.providers.aws.machines.catalogue import FAMILIES, Catalogue, Image, describe_images
 from bootstrap.providers.aws.machines.monitoring import (
     MONTHLY_PRICE,
     find_unmonitored,
@@ -53,30 +53,13 @@ from bootstrap.providers.fleet import (
     template_digest,
     template_name,
 )
+from bootstrap.providers.images import WITHDRAWN_MEANING, PoolImages
 from bootstrap.providers.object_store import upload_agent
 from bootstrap.userdata import sent, settings_hash
 from bootstrap.userdata.settings import compare_scripts
 
 METADATA_HOP_LIMIT = 1  # hop limit of the metadata service: containers behind a bridge cannot use the machine's role
 DEFAULT_DISK_GIB = 20  # GiB by default: the 8 GiB of the distributions' images fill up with a few container images
-MAX_SUGGESTIONS = 5  # machine types that an error proposes
-# The distributions' public parameters, and their names for each architecture.
-FAMILIES: Mapping[str, tuple[str, Mapping[str, str]]] = {
-    "ubuntu-24.04": (
-        "/aws/service/canonical/ubuntu/server/24.04/stable/current/{arch}/hvm/ebs-gp3/ami-id",
-        {"x86_64": "amd64", "arm64": "arm64"},
-    ),
-    "ubuntu-22.04": (
-        "/aws/service/canonical/ubuntu/server/22.04/stable/current/{arch}/hvm/ebs-gp2/ami-id",
-        {"x86_64": "amd64", "arm64": "arm64"},
-    ),
-    "debian-12": ("/aws/service/debian/release/12/latest/{arch}", {"x86_64": "amd64", "arm64": "arm64"}),
-    "debian-13": ("/aws/service/debian/release/13/latest/{arch}", {"x86_64": "amd64", "arm64": "arm64"}),
-    "al2023": (
-        "/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-{arch}",
-        {"x86_64": "x86_64", "arm64": "arm64"},
-    ),
-}
 
 
 @dataclass(frozen=True)
@@ -93,6 +76,8 @@ class LaunchTemplate(Resource):
         "monitoring": "CPU samples of one minute instead of five; AWS bills this",
         "reports_arrivals": "new managers get an agent that tells the groups which workers have joined",
         "entry": ENTRY_MEANING,
+        "withdrawn_image": WITHDRAWN_MEANING,
+        "foreign_version": "bootstrap has not written this latest version, so new machines can differ from the inventory",
     }
 
     pool: str
@@ -110,6 +95,9 @@ class LaunchTemplate(Resource):
     reports_arrivals: bool = field(default=False, repr=False)  # only for managers
     unmonitored: int = field(default=0, repr=False)  # machines that lack the template's monitoring
     entry: bool = field(default=False, repr=False, kw_only=True)  # see is_entry_pool; it does change the mark
+    withdrawn_image: str | None = field(default=None, repr=False, kw_only=True)  # only of a family
+    foreign_version: int | None = field(default=None, repr=False, kw_only=True)
+    image_id: str = field(default="", compare=False, repr=False, kw_only=True)  # only of an existing one
     context: AwsContext = field(compare=False, repr=False, kw_only=True)
     script: str = field(default="", compare=False, repr=False, kw_only=True)  # the boot script of its machines
     data: Callable[[], dict[str, Any]] = field(default=dict, compare=False, repr=False, kw_only=True)
@@ -117,7 +105,7 @@ class LaunchTemplate(Resource):
     def create(self) -> None:
         """Create it with its first version. AwsError if another template has the name."""
         tags = [{"ResourceType": "launch-template", "Tags": self.context.new_tags(self.name)}]
-        self._call("create_launch_template", TagSpecifications=tags)
+        self._call("create_launch_template", self.data(), 1, TagSpecifications=tags)
 
     def update(self, old: Self) -> None:
         """Add a version. The group creates new machines from the latest one."""
@@ -139,8 +127,13 @@ class LaunchTemplate(Resource):
 
     def add_version(self) -> None:
         """Add a version from the current inventory, image and program, and renew machines in reserve that are older."""
-        data = self._call("create_launch_template_version")
-        if self.reserve and (old := find_outdated(self.context, self.name, data)):
+        data = self.data()
+        add = partial(self._call, "create_launch_template_version", data)
+        expected = latest_version(self.context, self.name)["VersionNumber"] + 1
+        number = add(expected)["LaunchTemplateVersion"]["VersionNumber"]
+        if number != expected:  # the number of a deleted version is not used again
+            add(number + 1)
+        if self.reserve and (old := find_outdated(self.context, self.name, data, with_image=True)):
             self.context.aws.call("ec2", "terminate_instances", InstanceIds=old)  # the group creates new ones
 
     def delete(self) -> None:
@@ -148,10 +141,10 @@ class LaunchTemplate(Resource):
             if template["LaunchTemplateName"] == self.name:
                 self.context.aws.call("ec2", "delete_launch_template", LaunchTemplateId=template["LaunchTemplateId"])
 
-    def _call(self, operation: str, **more: Any) -> dict[str, Any]:
-        """Send the template's data, and return them."""
-        data = self.data()
+    def _call(self, operation: str, data: Mapping[str, Any], number: int, **more: Any) -> Any:
+        """Send the template's data. The description has the version's `number`, so that a copy of it is recognised."""
         description = {
+            "version": number,
             "pool": self.pool,
             "image": self.image,
             "disk": self.disk,
@@ -161,11 +154,10 @@ class LaunchTemplate(Resource):
             **({"arrivals": True} if self.reports_arrivals else {}),
             **({"entry": True} if self.entry else {}),
         }
-        self.context.aws.call(
+        return self.context.aws.call(
             "ec2", operation, LaunchTemplateName=self.name, VersionDescription=json.dumps(description),
             LaunchTemplateData=data, **more,
         )  # fmt: skip
-        return data
 
 
 def wanted_templates(
@@ -289,7 +281,28 @@ def profile_name(cluster: Cluster, role: Role) -> str:
 
 
 def existing_templates(context: AwsContext) -> list[LaunchTemplate]:
-    return read_all(lambda raw: _existing_template(context, raw), _describe_templates(context))
+    templates = read_all(lambda raw: _existing_template(context, raw), _describe_templates(context))
+    images = describe_images(context.aws, {template.image_id for template in templates if template.image in FAMILIES})
+    withdrawn = {key for key, image in images.items() if image.is_withdrawn}
+    return [
+        replace(own, withdrawn_image=own.image_id) if own.image in FAMILIES and own.image_id in withdrawn else own
+        for own in templates
+    ]
+
+
+def find_used_images(cluster: Cluster, context: AwsContext) -> dict[str, PoolImages]:
+    """See HasImages."""
+    names = {raw["LaunchTemplateName"] for raw in _describe_templates(context)}
+    pools = [pool.name for pool in cluster.groups if template_name(cluster.name, pool.name) in names]
+    versions = read_all(lambda pool: latest_version(context, template_name(cluster.name, pool)), pools)
+    machines = list_instances(context) if pools else []
+    return {
+        pool: PoolImages(
+            str(version["LaunchTemplateData"].get("ImageId", "")),
+            {raw["InstanceId"]: raw["ImageId"] for raw in machines if tags_of(raw).get(POOL) == pool},
+        )
+        for pool, version in zip(pools, versions, strict=True)
+    }
 
 
 def latest_version(context: AwsContext, name: str) -> Mapping[str, Any]:
@@ -311,10 +324,8 @@ def _describe_templates(context: AwsContext) -> list[dict[str, Any]]:
 def _existing_template(context: AwsContext, template: Mapping[str, Any]) -> LaunchTemplate:
     version = latest_version(context, template["LaunchTemplateName"])
     data = version.get("LaunchTemplateData") or {}
-    try:
-        description = json.loads(version.get("VersionDescription") or "{}")
-    except ValueError:  # not written by bootstrap, so it differs and gets a new version
-        description = {}
+    number = version["VersionNumber"]  # earlier releases did not write it into the description
+    description = parse_object(version.get("VersionDescription") or "") or {}
     # An interrupted run may have left outdated machines in reserve. Then the template is updated again.
     complete = not (description.get("reserve") and find_outdated(context, template["LaunchTemplateName"], data))
     groups = next((card.get("Groups") or [] for card in data.get("NetworkInterfaces") or ()), [])
@@ -335,6 +346,8 @@ def _existing_template(context: AwsContext, template: Mapping[str, Any]) -> Laun
         bool(description.get("arrivals")),
         len(find_unmonitored(context, pool)) if monitoring else 0,
         entry=bool(description.get("entry")),
+        foreign_version=None if pool and description.get("version", number) == number else number,
+        image_id=str(data.get("ImageId", "")),
         context=context,
         script=_read_script(data),
     )
@@ -353,94 +366,3 @@ def _user_tags(data: Mapping[str, Any]) -> str:
     return format_tags(
         {key: value for key, value in tags.items() if not key.startswith("bootstrap:") and key != "Name"}
     )
-
-
-@dataclass(frozen=True)
-class Image:
-    """An image: its ID, the device name and size (GiB) of its root disk, and the device names of all its disks."""
-
-    id: str
-    root: str
-    size: int
-    devices: frozenset[str] = frozenset()
-
-
-class Catalogue:
-    """The images and machine types of this region, each read once."""
-
-    def __init__(self, aws: Aws) -> None:
-        self._aws = aws
-        self._images: dict[str, Image] = {}
-        self._types: dict[str, str] = {}
-
-    def image(self, name: str, machines: Sequence[str]) -> Image:
-        """The image for a distribution or an `ami-…`, for these machine types. BootstrapError if they do not match."""
-        arch = self.architecture(machines)
-        image_id = name if name.startswith("ami-") else self._current_image_id(name, arch)
-        if image_id not in self._images:
-            self._images[image_id] = self._describe_image(image_id, arch)
-        return self._images[image_id]
-
-    def architecture(self, machines: Sequence[str]) -> str:
-        """x86_64 or arm64. All machines of a pool need the same, since they share one image."""
-        self._read_types(kind for kind in machines if kind not in self._types)
-        kinds = {self._types[kind] for kind in machines}
-        if len(kinds) != 1:
-            types = ", ".join(f"{kind} ({self._types[kind]})" for kind in machines)
-            fix = "use machines of one architecture in each pool"
-            raise BootstrapError(
-                "its machine types have different architectures", where=types, fix=fix, code="machine_mix"
-            )
-        return kinds.pop()
-
-    def _read_types(self, machines: Iterable[str]) -> None:
-        if not (names := list(dict.fromkeys(machines))):
-            return
-        try:
-            described = self._aws.list_all("ec2", "describe_instance_types", "InstanceTypes", InstanceTypes=names)
-        except AwsError as error:
-            if "InvalidInstanceType" not in error.reason:
-                raise
-            raise _absent_types_error(self._aws, names) from error
-        for raw in described:
-            known = raw["ProcessorInfo"]["SupportedArchitectures"]
-            self._types[raw["InstanceType"]] = "arm64" if "arm64" in known else "x86_64"
-
-    def _current_image_id(self, family: str, arch: str) -> str:
-        path, words = FAMILIES[family]
-        name = path.format(arch=words[arch])
-        answer = or_none(lambda: self._aws.call("ssm", "get_parameter", Name=name))
-        if answer is None:
-            fix = f"set `image` to an `ami-…`; {self._aws.region} has no parameter {name}"
-            raise BootstrapError(f"there is no image {family} for {arch} in this region", fix=fix, code="image_missing")
-        return str(answer["Parameter"]["Value"])
-
-    def _describe_image(self, image: str, arch: str) -> Image:
-        images = or_none(lambda: self._aws.call("ec2", "describe_images", ImageIds=[image])["Images"])
-        if not images:
-            fix = "check its ID and region, and that it is shared with this account"
-            raise BootstrapError(f"there is no image {image} in this region", fix=fix, code="image_missing")
-        if images[0].get("Architecture", arch) != arch:
-            what = f"the image is for {images[0]['Architecture']}, the machines are {arch}"
-            raise BootstrapError(what, where=image, fix="choose another image or other machines", code="machine_mix")
-        root = str(images[0].get("RootDeviceName") or "/dev/sda1")
-        disks = {disk["DeviceName"]: disk.get("Ebs") or {} for disk in images[0].get("BlockDeviceMappings") or ()}
-        return Image(image, root, int(disks.get(root, {}).get("VolumeSize") or 0), frozenset(disks))
-
-
-def _absent_types_error(aws: Aws, names: Sequence[str]) -> BootstrapError:
-    """The error for machine types of which the region lacks some. It names similar ones that the region offers."""
-    offers = aws.list_all("ec2", "describe_instance_type_offerings", "InstanceTypeOfferings", LocationType="region")
-    offered = {str(offer["InstanceType"]) for offer in offers}
-    absent = [name for name in names if name not in offered] or names
-    similar = sorted(name for name in offered - set(names) if _class_of(name) in map(_class_of, absent))
-    listing = f"a type that `aws ec2 describe-instance-types --region {aws.region}` lists"
-    fix = f"choose {', '.join(similar[:MAX_SUGGESTIONS])}, or {listing}" if similar else f"choose {listing}"
-    what = f"{aws.region} does not offer {' or '.join(absent)}"
-    return BootstrapError(what, where=", ".join(absent), fix=fix, code="machine_type")
-
-
-def _class_of(machine: str) -> tuple[str, ...]:
-    """The series, `g` for Arm, and the size: ("m", "", "large") for m6a.large. Types with further options are apart."""
-    match = re.fullmatch(r"([a-z]+)\d+(?:(g)|[ai]?)\.(.+)", machine)
-    return match.groups("") if match else (machine,)

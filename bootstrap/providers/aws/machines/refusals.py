@@ -27,7 +27,7 @@ PERMANENT_ERRORS = {
     r"Client error on launch|InvalidKMSKey|KMS key .*(disabled|not exist|inaccessible)": (
         "allow Auto Scaling to use the KMS key that encrypts the account's disks"
     ),
-    r"image id .* does not exist|InvalidAMIID": "choose another `image`",
+    r"image id .* does not exist|InvalidAMIID": "run `bootstrap up`, which takes the present image of a family, or choose another `image`",
     r"iops must be specified": "set the pool's `disk.type` to gp3, which needs no number of IOPS",
     r"smaller than snapshot": "increase the pool's `disk.size`: the image needs a larger disk",
 }

@@ -67,8 +67,10 @@ def _ignore_missing(context: AwsContext, operation: str, params: Mapping[str, An
             raise
 
 
-def find_outdated(context: AwsContext, group: str, template: Mapping[str, Any]) -> list[str]:
-    """The IDs of the machines in reserve that differ from new ones of this template."""
+def find_outdated(
+    context: AwsContext, group: str, template: Mapping[str, Any], *, with_image: bool = False
+) -> list[str]:
+    """The IDs of the machines in reserve that differ from new ones of this template, `with_image` also by their image's ID."""
     try:
         kept = context.aws.list_all("autoscaling", "describe_warm_pool", "Instances", AutoScalingGroupName=group)
     except AwsError as error:
@@ -76,7 +78,12 @@ def find_outdated(context: AwsContext, group: str, template: Mapping[str, Any]) 
             raise
         return []
     ids, wanted = {raw["InstanceId"] for raw in kept}, _marks(template["TagSpecifications"][0])
-    return [raw["InstanceId"] for raw in list_instances(context) if raw["InstanceId"] in ids and _marks(raw) != wanted]
+    own = (raw for raw in list_instances(context) if raw["InstanceId"] in ids)
+    return [
+        raw["InstanceId"]
+        for raw in own
+        if _marks(raw) != wanted or (with_image and raw["ImageId"] != template["ImageId"])
+    ]
 
 
 def _marks(described: Mapping[str, Any]) -> list[str | None]:

@@ -24,6 +24,7 @@ from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.identity import tag_key
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
 from bootstrap.providers.gcp.machines.fallback import NO_OTHER_ZONE, NO_ZERO, describe, has_note, try_in_order
+from bootstrap.providers.gcp.machines.images import retry_failed
 from bootstrap.providers.gcp.machines.members import change_members, list_members, list_starting
 from bootstrap.providers.gcp.machines.redistribution import autoscaler_mode, end_redistribution, set_autoscaler_mode
 from bootstrap.providers.gcp.machines.reserve import preparation_time, read_reserve, replace_outdated, reserve_fields
@@ -448,6 +449,7 @@ def set_template(context: GcpContext, pool: Pool, template: str) -> None:
             context.gcp.change(group.path, "set_instance_template", {"instanceTemplate": template})
         if reserve_of(pool):  # else the group is about to delete them
             replace_outdated(context, group.raw, template)
+        retry_failed(context, group.path, template)
 
 
 def set_size(context: GcpContext, pool: str, size: int, *, by_load: bool) -> None:

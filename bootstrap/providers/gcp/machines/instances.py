@@ -18,10 +18,13 @@ from bootstrap.providers.fleet import REPLACE, Failure, Machine
 from bootstrap.providers.gcp.context import CLUSTER, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part
 from bootstrap.providers.gcp.machines.disk_groups import use_current_disk
 from bootstrap.providers.gcp.machines.groups import Group, find_groups
+from bootstrap.providers.gcp.machines.images import find_booted, find_ordered
 from bootstrap.providers.gcp.machines.members import change_members, list_staying
 from bootstrap.providers.gcp.machines.redistribution import end_redistribution
 from bootstrap.providers.gcp.machines.reserve import list_reserve, read_reserve
 from bootstrap.providers.gcp.machines.snapshots import pass_schedule
+from bootstrap.providers.gcp.machines.templates import find_template_images
+from bootstrap.providers.images import PoolImages
 
 STATES = {
     "PROVISIONING": "pending",
@@ -59,6 +62,21 @@ def find_reserve(context: GcpContext) -> list[Machine]:
     machines = _find_all(context)
     kept = _names_in_reserve(context, machines)
     return [machine for machine in machines if machine.instance.hostname in kept]
+
+
+def find_used_images(context: GcpContext) -> dict[str, PoolImages]:
+    """See HasImages."""
+    templates = find_template_images(context)
+    machines = _find_all(context) if templates else []
+    images = find_booted(context) if machines else {}
+    starting = {machine.group for machine in machines if machine.instance.hostname not in images}
+    for group in (group for group in find_groups(context) if group.name in starting):
+        images = find_ordered(context, group.path) | images
+    known = [machine.instance for machine in machines if machine.instance.hostname in images]
+    return {
+        pool: PoolImages(image, {own.hostname: images[own.hostname] for own in known if own.pool == pool})
+        for pool, image in templates.items()
+    }
 
 
 def _names_in_reserve(context: GcpContext, machines: Iterable[Machine]) -> set[str]:

@@ -32,11 +32,13 @@ from bootstrap.providers.fleet import (
 from bootstrap.providers.gcp.context import CLUSTER, POOL, ROLE, TEMPLATE, UID, GcpContext, last_part, node_target
 from bootstrap.providers.gcp.identity import account_email, emails_of
 from bootstrap.providers.gcp.machines.fallback import use_template, warn_of_losses
-from bootstrap.providers.gcp.machines.offers import disk_of, image_url, machine_type, zones_of
+from bootstrap.providers.gcp.machines.images import describe_image, image_of, try_resolving
+from bootstrap.providers.gcp.machines.offers import IMAGES, disk_of, image_url, machine_type, zones_of
 from bootstrap.providers.gcp.machines.reserve import find_outdated
 from bootstrap.providers.gcp.network.firewall import pool_tag
 from bootstrap.providers.gcp.network.vpc import subnetwork_of
 from bootstrap.providers.gcp.state.store import bucket_of
+from bootstrap.providers.images import WITHDRAWN_MEANING
 from bootstrap.providers.object_store import upload_agent
 from bootstrap.userdata import sent, settings_hash
 from bootstrap.userdata.settings import compare_scripts
@@ -62,6 +64,7 @@ class InstanceTemplate(Resource):
     meanings: ClassVar[Mapping[str, str]] = {
         "reclaimed": "what Google does with a spot machine; groups need `stop`",
         "entry": ENTRY_MEANING,
+        "withdrawn_image": WITHDRAWN_MEANING,
     }
 
     pool: str
@@ -75,6 +78,7 @@ class InstanceTemplate(Resource):
     reserve: bool = False  # whether its group has machines in reserve
     reclaimed: str = ""  # `stop` or `delete` for spot machines
     entry: bool = False  # see is_entry_pool
+    withdrawn_image: str | None = None  # only of a distribution
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
     script: str = field(default="", compare=False, repr=False, kw_only=True)  # the boot script of its machines
     properties: Callable[[], dict[str, Any]] = field(default=dict, compare=False, repr=False, kw_only=True)
@@ -155,6 +159,11 @@ def existing_templates(context: GcpContext) -> list[InstanceTemplate]:
     return [_existing(context, raw) for raw in _current_templates(context).values()]
 
 
+def find_template_images(context: GcpContext) -> dict[str, str]:
+    """By pool."""
+    return {pool: try_resolving(context.gcp, image_of(raw)) for pool, raw in _current_templates(context).items()}
+
+
 def insert_group(context: GcpContext, scope: str, pool: str, group: Mapping[str, Any]) -> None:
 
     def insert(url: str) -> None:
@@ -203,6 +212,7 @@ def _existing(context: GcpContext, raw: Mapping[str, Any]) -> InstanceTemplate:
     user = {key: value for key, value in (properties.get("labels") or {}).items() if key not in MANAGED_LABELS}
     pool, scheduling = _pool(raw), properties.get("scheduling") or {}
     items = (properties.get("metadata") or {}).get("items") or ()
+    image = image_of(raw)
     spot = scheduling.get("provisioningModel") == "SPOT"
     return InstanceTemplate(
         template_name(context.cluster, pool),
@@ -217,6 +227,7 @@ def _existing(context: GcpContext, raw: Mapping[str, Any]) -> InstanceTemplate:
         bool(notes.get("reserve")),
         str(scheduling.get("instanceTerminationAction", RECLAIMED)).lower() if spot else "",
         any(item["key"] == ENTRY_MARK for item in items),
+        last_part(image) if notes.get("image") in IMAGES and describe_image(context.gcp, image).is_withdrawn else None,
         context=context,
         script=next((str(item["value"]) for item in items if item["key"] == "startup-script"), ""),
     )

@@ -1,0 +1,68 @@
+"""The images of a cloud's pools in a status: how old they are, and whether machines can still start from them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime
+
+from bootstrap.agent.health import Note, Problem
+from bootstrap.agent.protocol.status import ImageStatus
+from bootstrap.core.health import FeatureHealth, InventoryFacts
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Pool
+from bootstrap.providers.base import Provider
+from bootstrap.providers.images import BootImage, HasImages, PoolImages, is_family, shorten, withdrawn_error
+
+MAX_AGE_DAYS = 90
+
+
+def check_images(facts: InventoryFacts, provider: Provider) -> FeatureHealth | None:
+    if not facts.control or not isinstance(provider, HasImages):
+        return None
+    try:
+        return _check(facts, provider)
+    except BootstrapError as error:
+        fix = error.fix or "run the same command again"
+        return FeatureHealth((), [Note("unseen", None, f"cannot read the machines' images: {error.what}", fix)], [])
+
+
+def _check(facts: InventoryFacts, provider: HasImages) -> FeatureHealth:
+    used = provider.used_images()
+    images = provider.describe_images({key for own in used.values() for key in (own.template, *own.machines.values())})
+    problems: list[Problem] = []
+    notes: list[Note] = []
+    document: list[ImageStatus] = []
+    for pool in (pool for pool in facts.cluster.groups if pool.name in used):
+        entries = list(_describe(pool, used[pool.name], images))
+        document += entries
+        if entries[0]["withdrawn"]:
+            error = withdrawn_error(pool, entries[0]["image"])
+            problems.append(Problem("image_withdrawn", None, error.what, error.fix))
+        oldest = max(entries, key=lambda entry: entry["age_days"] or 0)
+        if (oldest["age_days"] or 0) > MAX_AGE_DAYS:
+            notes.append(_note_age(provider, pool, oldest))
+    return FeatureHealth(problems, notes, document)
+
+
+def _describe(pool: Pool, used: PoolImages, images: Mapping[str, BootImage]) -> Iterator[ImageStatus]:
+    """That of the template comes first."""
+    counts = Counter(used.machines.values())
+    for key in dict.fromkeys([used.template, *sorted(counts)]):
+        created, is_withdrawn = images[key]
+        yield {
+            "pool": pool.name,
+            "image": shorten(key),
+            "age_days": max(0, (datetime.now(UTC) - created).days) if created else None,
+            "machines": counts[key],
+            "in_template": key == used.template,
+            "withdrawn": is_withdrawn,
+        }
+
+
+def _note_age(provider: HasImages, pool: Pool, entry: ImageStatus) -> Note:
+    message = f"the image {entry['image']} of pool {pool.name} is {entry['age_days']} days old"
+    if shorten(provider.present_image(pool)) != entry["image"]:
+        return Note("image_old", None, message, "run `bootstrap roll FILE --new-image`")
+    cause = f", and {pool.image} has no newer one" if is_family(pool.image or "") else ""
+    return Note("image_old", None, message + cause, "choose a newer `image`, then run `bootstrap roll FILE`")

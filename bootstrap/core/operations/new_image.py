@@ -1,0 +1,59 @@
+"""For `roll --new-image`: which templates and machines lack the present image of their family."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from bootstrap.agent.data_guard import Fate, Step
+from bootstrap.agent.protocol.control import STRICT_VERSION
+from bootstrap.core.data.losses import judge_step
+from bootstrap.core.operations.roll import NewMachines, OutdatedMember, find_outdated
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError
+from bootstrap.providers.images import HasImages, shorten
+
+
+class NewImages(NewMachines):
+    """Replaces the machines with another image. `protected` has those that stay for their data, each with its refusals."""
+
+    command = "roll --new-image"
+
+    def __init__(self, provider: HasImages) -> None:
+        self.provider = provider
+        self.protected: dict[str, list[BootstrapError]] = {}
+        self._present: dict[str, str] = {}  # by pool, the image when this run began
+        self._earlier: set[str] = set()  # the images that were in use then
+
+    def find_templates(self, session: Session, pool: str | None) -> dict[str, str]:
+        """The pools whose template or reserve has another image, each with the present one. It is called before `find`."""
+        used = self.provider.used_images()
+        pools = (own for own in session.cluster.groups if pool in {None, own.name} and own.name in used)
+        self._present = {own.name: self.provider.present_image(own) for own in pools}
+        self._earlier = {image for own in used.values() for image in (own.template, *own.machines.values())}
+        members = {machine.hostname for machine in session.provider.instances()}
+        return {
+            name: shorten(image)
+            for name, image in self._present.items()
+            if {used[name].template, *(own for key, own in used[name].machines.items() if key not in members)}
+            != {image}
+        }
+
+    def find(self, session: Session, pool: str | None) -> list[OutdatedMember]:
+        """An image that is published during the run is not older than the present one."""
+        why = {
+            hostname: f"its image is {shorten(image)}, the present one is {shorten(self._present[name])}"
+            for name, used in self.provider.used_images().items()
+            for hostname, image in used.machines.items()
+            if self._present.get(name, image) != image and image in self._earlier
+        }
+        members = find_outdated(session, pool, why)
+        self.protected = _find_protected(session, members) if members else {}
+        return [member for member in members if member.name not in self.protected]
+
+
+def _find_protected(session: Session, members: list[OutdatedMember]) -> dict[str, list[BootstrapError]]:
+    """Nobody reads the warnings of a scheduled run, so the guard also applies to version 1 of the inventory."""
+    survey = replace(session, cluster=replace(session.cluster, version=STRICT_VERSION)).survey_data()
+    steps = {member.name: Step({member.instance.id: Fate.DELETED}) for member in members if member.instance}
+    known = survey.list_data()
+    return {name: refusals for name, step in steps.items() if (refusals := judge_step(survey, step, known).refusals)}

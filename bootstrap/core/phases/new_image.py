@@ -1,0 +1,103 @@
+"""The phases of `roll --new-image`. It is meant for a schedule, so it applies nothing of the inventory but the images."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from bootstrap.agent.health import shorten_list
+from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.core.operations.homes import guard_pool
+from bootstrap.core.operations.new_image import NewImages
+from bootstrap.core.operations.remove import apply_single, plan_for, require_known
+from bootstrap.core.operations.roll import Step, find_successors, require_cluster
+from bootstrap.core.operations.successors import end_enlargement
+from bootstrap.core.phases.applying import finish_replacement
+from bootstrap.core.phases.console import Console
+from bootstrap.core.phases.renewing import renew_outdated
+from bootstrap.core.phases.roll import preview_roll
+from bootstrap.core.phases.waiting import wait_until_healthy
+from bootstrap.core.session import Session
+from bootstrap.errors import BootstrapError, UsageError
+from bootstrap.model.cluster import MANAGERS
+from bootstrap.model.resource import Change, Plan
+from bootstrap.providers.images import HasImages
+
+
+class Patched(NamedTuple):
+    """`templates` has the new image by pool. `replaced`: see `find_successors`."""
+
+    templates: Mapping[str, str]
+    steps: list[Step]
+    replaced: Sequence[dict[str, Any]] = ()
+
+
+def choose_images(session: Session, *, in_place: bool) -> NewImages:
+    """UsageError for a provider without images, or together with options for an upgrade `in_place`."""
+    if not isinstance(session.provider, HasImages):
+        fix = "upgrade the hosts' packages, then run `bootstrap roll FILE --in-place --reboot`"
+        raise UsageError(
+            f"--new-image is for the images of a cloud, and provider {session.cluster.provider} has none", fix=fix
+        )
+    if in_place:
+        raise UsageError("--new-image replaces machines", fix="leave out --in-place and --reboot")
+    return NewImages(session.provider)
+
+
+def preview_images(session: Session, console: Console, pool: str | None, renewer: NewImages) -> Patched:
+    require_cluster(session)
+    return Patched(renewer.find_templates(session, pool), preview_roll(session, console, pool, renewer))
+
+
+def patch_cluster(session: Session, console: Console, pool: str | None, renewer: NewImages) -> Patched:
+    """Write the present images into the templates, then replace the machines that have another one."""
+    session = replace(session, compares_stacks=False, again=renewer.command)
+    with session.locked(f"{renewer.command} {pool or ''}".strip(), console.lock_timeout):
+        require_cluster(session)
+        console.start_progress()
+        _complete_replacements(session, console)
+        _refuse_changes(session, pool)
+        if templates := renewer.find_templates(session, pool):
+            console.explain("\n".join(describe_templates(templates)))
+            console.confirm("write these images into the templates?")
+        for name in templates:
+            renewer.provider.update_template(name)
+        steps, before = renew_outdated(session, console, pool, renewer)
+        status = wait_until_healthy(session, console, wait=True)
+        return Patched(templates, steps, find_successors(steps, before, status["nodes"], session.provider.instances()))
+
+
+def describe_templates(templates: Mapping[str, str]) -> list[str]:
+    return [f"pool {pool}: new machines get the image {image}" for pool, image in templates.items()]
+
+
+def _complete_replacements(session: Session, console: Console) -> None:
+    """End what an interrupted run has begun. The user has confirmed it then."""
+    control = session.provider.control() or NO_CONTROL
+    for pool in [*control["enlarged"], *([MANAGERS] if control["surge"] else [])]:
+        guard_pool(session, pool)
+    console.follow(end_enlargement(session, console.parallel), finish=True)
+    finish_replacement(session, console)
+    if marked := [machine.hostname for machine in session.provider.instances() if machine.state == "terminating"]:
+        console.follow(apply_single(session, plan_for(_plan(session), *marked), console.parallel), finish=True)
+
+
+def _plan(session: Session) -> Plan:
+    session.ask()  # waits for an election
+    plan = session.plan_up()
+    require_known(plan, session.cluster.name)
+    return plan
+
+
+def _refuse_changes(session: Session, pool: str | None) -> None:
+    """Raise BootstrapError if a replacement would also apply a change of the inventory, which can be an old checkout."""
+    if keys := [change.resource.key for change in _plan(session).changes if _comes_with_replacement(change, pool)]:
+        what = f"new machines would get more than a new image, because these differ from the inventory: {shorten_list(keys)}"
+        fix = "read `bootstrap plan FILE`, apply it with `bootstrap up FILE`, then run the same command again"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="not_applied")
+
+
+def _comes_with_replacement(change: Change, pool: str | None) -> bool:
+    own = MANAGERS if change.resource.kind == "control" else getattr(change.resource, "pool", None)
+    return bool(own) and pool in {None, own} and {field.name for field in change.fields} != {"withdrawn_image"}

@@ -1,0 +1,78 @@
+"""The images that templates and machines have. An image's ID is its path, such as `projects/P/global/images/NAME`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+from bootstrap.clouds.gcp.api import Gcp
+from bootstrap.clouds.gcp.errors import GcpError
+from bootstrap.providers.gcp.context import CLUSTER, GcpContext, last_part
+from bootstrap.providers.gcp.machines.members import change_members, list_members
+from bootstrap.providers.images import BootImage
+
+_FAMILY = "/images/family/"
+_UNUSABLE = ("OBSOLETE", "DELETED")  # a DEPRECATED image still boots
+
+
+def image_of(template: Mapping[str, Any]) -> str:
+    """It can be the path of a family of the user, which Google resolves for each machine."""
+    disks = template["properties"].get("disks") or [{}]
+    return _path_of((disks[0].get("initializeParams") or {}).get("sourceImage", ""))
+
+
+def _path_of(url: str) -> str:
+    return url[max(0, url.find("projects/")) :]
+
+
+def resolve(gcp: Gcp, image: str) -> str:
+    """The present image of a family, else the image itself. Raises GcpError."""
+    project, is_family, _ = image.partition(_FAMILY)
+    return f"{project}/images/{gcp.get(image)['name']}" if is_family else image
+
+
+def try_resolving(gcp: Gcp, image: str) -> str:
+    """The same, but a family that is gone or may not be read stays as it is."""
+    return resolve(gcp, image) if _FAMILY in image and describe_image(gcp, image).created else image
+
+
+def describe_image(gcp: Gcp, image: str) -> BootImage:
+    """Groups may use an image of another project that the operator may not read."""
+    try:
+        raw = gcp.get(image)
+    except GcpError as error:
+        if not error.gone and error.code != "gcp_denied":
+            raise
+        return BootImage(None, is_withdrawn=error.gone)
+    state = (raw.get("deprecated") or {}).get("state")
+    return BootImage(datetime.fromisoformat(raw["creationTimestamp"]), state in _UNUSABLE)
+
+
+def find_booted(context: GcpContext) -> dict[str, str]:
+    """The image of each boot disk, by hostname."""
+    disks = context.gcp.list_all("aggregated/disks", filter=f'labels.{CLUSTER}="{context.cluster}"')
+    own = (disk for disk in disks if disk.get("sourceImage") and context.owns(disk))
+    return {last_part(user): _path_of(disk["sourceImage"]) for disk in own for user in disk.get("users") or ()}
+
+
+def find_ordered(context: GcpContext, group: str) -> dict[str, str]:
+    """The same by the templates of a group's machines, for those that have no disk yet."""
+    templates = {raw["name"]: image_of(raw) for raw in context.find_all("global/instanceTemplates")}
+    names = {member["name"]: _template_of(member) for member in list_members(context, group)}
+    return {name: try_resolving(context.gcp, templates[own]) for name, own in names.items() if own in templates}
+
+
+def retry_failed(context: GcpContext, group: str, template: str) -> None:
+    """Give this template to the machines that the group cannot create. It would keep trying with their own."""
+    failing = (
+        member
+        for member in list_members(context, group)
+        if member.get("lastAttempt") and not member.get("instanceStatus")
+    )
+    if urls := [member["instance"] for member in failing if _template_of(member) != last_part(template)]:
+        change_members(context, group, "recreate_instances", urls)
+
+
+def _template_of(member: Mapping[str, Any]) -> str:
+    return last_part((member.get("version") or {}).get("instanceTemplate", ""))

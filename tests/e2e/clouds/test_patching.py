@@ -1,0 +1,78 @@
+"""The manual's scheduled workflow, in a checkout without the env file, under traffic, and after a withdrawn image."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import pytest
+
+from tests.e2e import manual, moves
+from tests.e2e.clouds.simulated import ready
+from tests.e2e.clouds.test_planned_work import Shop
+from tests.e2e.face import eventually
+from tests.e2e.https import rig
+from tests.simulators.gcp.roles import grants, permission
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1800)]
+
+OTHERS = """\
+hooks: {pre_join: [image.sh]}
+pools:
+  edge: {count: 1, public: true}
+  app: {count: 1}
+stacks: {shop: {files: [shop.yml], compose: true, env_file: .env.production}}
+https: {pool: edge, tls: internal, sites: {shop.test: "shop_web:8080"}}
+"""
+
+
+@pytest.fixture(scope="module")
+def shop(cloud, tmp_path_factory):
+    (cloud.folder / "image.sh").write_text(rig.AWAIT_IMAGE)
+    (cloud.folder / ".env.production").write_text("WORD=hello\n")
+    moves.write_stack(cloud.folder)
+    stack = cloud.folder / "shop.yml"
+    stack.write_text(stack.read_text().replace("hello", "${WORD}"))
+    face = cloud.face(managers=1, others=OTHERS)
+    if cloud.provider == "aws":
+        face.env = {**face.env, **cloud.lab.person("schedule", face.json("iam")["operator"])}
+    with rig.importing(cloud.lab.cluster, rig.build_image(tmp_path_factory.mktemp("image"))):
+        face.up()
+        shop = Shop(cloud, face)
+        (cloud.folder / ".env.production").unlink()
+        stack.write_text(stack.read_text().replace("${WORD}", "unreleased-${WORD}"))
+        yield shop
+    face.run("down", str(face.file), "--yes")
+
+
+def test_no_request_is_lost(shop):
+    shop.cloud.publish_images(days=1)
+    with shop.undisturbed():
+        result = shop.face.json("roll", "--new-image", "--pool", "app", "--yes")
+    assert (list(result["templates"]), len(result["replaced"])) == (["app"], 1)
+
+
+def test_the_workflow_also_repairs_a_pool_whose_image_was_withdrawn(shop):
+    cloud, face = shop.cloud, shop.face
+    workflow = (manual.ROOT / "docs/guides/machines.md").read_text()
+    commands = re.findall(r"run: bootstrap (.+)", workflow.replace("prod.yml", str(face.file)))
+    assert len(commands) == 2
+    before = face.status()
+    cloud.publish_images(withdraw=True)
+    cloud.terminate(ready(before, "app")[0]["hostname"])
+    eventually("the loss is known", lambda: not ready(face.status(), "app"))
+    assert face.status()["problems"][0]["code"] == "image_withdrawn"
+    earlier = len(cloud.lab.calls())
+
+    for command in commands:
+        face.run(*shlex.split(command))
+
+    if cloud.provider == "gcp":
+        roles = [one["role"] for one in face.json("iam")["operator"]["bindings"]]
+        needed = {permission(call["id"]) for call in cloud.lab.calls()[earlier:]}
+        assert {one for one in needed if not any(grants(role, one) for role in roles)} == set()
+    after = face.status()
+    assert [(one["age_days"], one["machines"]) for one in after["images"]] == [(0, 1)] * 3
+    assert after["tokens"]["rotated_at"] != before["tokens"]["rotated_at"]
+    assert "8080 hello" in shop.swarm.service("shop_web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"][-1]
+    assert face.run(*shlex.split(commands[-1])).stdout == "all machines have the present image\n"
