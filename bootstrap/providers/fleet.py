@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import cache
 from typing import Any, ClassVar, NamedTuple, Self
 
 from bootstrap.agent.protocol.control import Replacement
@@ -16,7 +17,7 @@ from bootstrap.model.cluster import MANAGERS, Cluster, Pool
 from bootstrap.model.naming import pool_group
 from bootstrap.model.resource import OnlyDeleted, Outdated
 from bootstrap.providers.base import Instance, Refusal
-from bootstrap.userdata import template_hash
+from bootstrap.userdata import NodeTarget, current_hashes, template_hash
 
 SHRINK = "shrink"  # the mark of a leaving machine whose group shrinks
 REPLACE = "renew"  # the mark of a leaving machine whose group creates a replacement
@@ -85,9 +86,14 @@ def additional_manager(hosts: Iterable[GroupHost], replacing: Replacement | None
     return [host for host in hosts if host.zone == replacing["zone"] and not host.mark][:1] if replacing else []
 
 
-def outdated(cluster: Cluster, machines: Iterable[Machine], scripts: Mapping[str, str]) -> Iterator[Outdated]:
+def outdated(cluster: Cluster, machines: Iterable[Machine], node: NodeTarget) -> Iterator[Outdated]:
     """Machines that differ from a new one, with the first reason. A newer image of the same family does not count."""
-    digests = {pool.name: template_digest(pool, scripts[pool.name]) for pool in cluster.groups}
+    pools = {pool.name: pool for pool in cluster.groups}
+
+    @cache  # the machines of a pool have few different digests
+    def is_current(name: str, digest: str) -> bool:
+        return any(_digest(pools[name], hashed) == digest for hashed in current_hashes(cluster, pools[name], node))
+
     for machine in machines:
         pool, name, zone = cluster.pool(machine.instance.pool), machine.instance.hostname, machine.instance.zone
         if pool is None or machine.leaving:
@@ -96,7 +102,7 @@ def outdated(cluster: Cluster, machines: Iterable[Machine], scripts: Mapping[str
             yield Outdated(name, f"its zone {zone} is not in the inventory")
         elif machine.kind not in pool.machines:
             yield Outdated(name, f"it is a {machine.kind}, the inventory says {' or '.join(pool.machines)}")
-        elif machine.template != digests[pool.name]:
+        elif not is_current(pool.name, machine.template):
             yield Outdated(name, "new machines get another boot script, image or disk")
 
 
@@ -116,8 +122,12 @@ def template_name(cluster: str, pool: str) -> str:
 
 
 def template_digest(pool: Pool, script: str) -> str:
-    """16 hex digits that change if new machines of the pool get another boot script, image or disk."""
-    parts = (template_hash(script), pool.image or "", str(pool.disk.size or ""), pool.disk.type or "")
+    """16 hex digits that change if new machines of the pool get another `machine_hash`, image or disk."""
+    return _digest(pool, template_hash(script))
+
+
+def _digest(pool: Pool, machine_hash: str) -> str:
+    parts = (machine_hash, pool.image or "", str(pool.disk.size or ""), pool.disk.type or "")
     return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:16]
 
 

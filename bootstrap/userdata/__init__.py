@@ -1,6 +1,8 @@
 """Renders the shell script that configures a machine at its first boot."""
 
-from bootstrap.userdata.render import Download, NodeTarget, render, render_upgrade, settings_hash
+from bootstrap.userdata.hashes import current_hashes, settings_hash
+from bootstrap.userdata.inputs import Download, NodeTarget
+from bootstrap.userdata.render import render, render_upgrade
 from bootstrap.userdata.script import agent_settings, agent_units, sent, sizes, template_hash
 
 __all__ = [
@@ -8,6 +10,7 @@ __all__ = [
     "NodeTarget",
     "agent_settings",
     "agent_units",
+    "current_hashes",
     "render",
     "render_upgrade",
     "sent",

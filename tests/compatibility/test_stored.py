@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -17,15 +18,14 @@ from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.lab import host, paths, records
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.engines import engine_of
-from bootstrap.providers import object_lock
+from bootstrap.providers import fleet, object_lock
 from bootstrap.providers.aws.context import node_target as aws_target
 from bootstrap.providers.aws.state.store import S3Lock
-from bootstrap.providers.base import LockInfo
-from bootstrap.providers.fleet import template_digest
+from bootstrap.providers.base import Instance, LockInfo
 from bootstrap.providers.gcp.context import node_target as gcp_target
 from bootstrap.providers.ssh.provider import TARGET
 from bootstrap.swarm.stack import stack_hash
-from bootstrap.userdata import NodeTarget, render, settings_hash, template_hash
+from bootstrap.userdata import NodeTarget, settings_hash, template_hash
 from tests.compatibility.releases import SCRIPT_DIFFERS
 from tests.providers.machine import Machine, simulate
 from tests.providers.test_local import plan_of, provider, up
@@ -111,14 +111,14 @@ def test_settings_digests_are_the_same_as_in_48faf95(
     assert [settings_hash(spec, pool, target(spec)) for pool in spec.groups] == digests
 
 
-def test_the_hashes_of_boot_scripts_are_the_same_as_in_0b4ac13() -> None:
-    """If one differed, all machines with this script would be outdated."""
+def test_the_hashes_of_machines_change_only_with_the_revision() -> None:
+    """If one differed, all machines with these settings would be outdated."""
     released = {
-        "local-worker-image": "818f470a22e8a340",
-        "aws-worker-distro": "deb600959f398393",
-        "aws-worker-docker-ce-unpinned": "369a575f8021eae0",
-        "aws-manager-docker-ce-full": "2938610c7e0b372c",
-        "gcp-worker-docker-ce": "9b5a48b60b25dae6",
+        "local-worker-image": "518f9de30f9645e4",
+        "aws-worker-distro": "3aa7f8a0f0fe1249",
+        "aws-worker-docker-ce-unpinned": "7f81f3ef2379fe35",
+        "aws-manager-docker-ce-full": "26623abc112daf19",
+        "gcp-worker-docker-ce": "6fe884979dafb187",
     }
     scripts = renderings()
 
@@ -132,10 +132,8 @@ def test_machines_and_templates_that_0b4ac13_created_on_gcp_are_current(tmp_path
     spec = replace(inventory.load(path), engine=lambda: "29.1.3")
     target = gcp_target(spec)
 
-    assert [template_digest(one, render(spec, one, target)) for one in spec.groups] == [
-        "43671eab99c38a89",
-        "a749c9177255bf8e",
-    ]
+    assert list_outdated(spec, target, ["43671eab99c38a89", "a749c9177255bf8e"]) == []
+    assert list_outdated(spec, target, ["43671eab99c38a89", "43671eab99c38a89"]) == ["web"]
     assert [settings_hash(spec, one, target) for one in spec.groups] == ["ed2a5de1964f3ac9", "1fb007344c5334a5"]
 
 
@@ -159,13 +157,22 @@ def test_machines_of_a64756f_with_https_logs_and_data_disks_are_current(
     target = make_target(spec)
 
     assert [settings_hash(spec, pool, target) for pool in spec.groups] == settings
-    assert [template_digest(pool, render(spec, pool, target)) for pool in spec.groups] == templates
+    assert list_outdated(spec, target, templates) == []
 
 
 def test_ssh_hosts_of_a64756f_with_https_and_logs_are_current(tmp_path):
     spec = load_with_shop(tmp_path, f"{SSH}logs: {{to: 'syslog+tls://10.0.0.12:6514'}}\n{SITE}")
 
     assert [settings_hash(spec, pool, TARGET) for pool in spec.groups] == ["bdb515fb75f8ed8b", "92ac2b44f747877f"]
+
+
+def list_outdated(spec: Cluster, target: NodeTarget, digests: list[str]) -> list[str]:
+    """The pools in which a machine is outdated. `digests` has that of one machine for each pool."""
+    machines = []
+    for pool, digest in zip(spec.groups, digests, strict=True):
+        instance = Instance("i-1", pool.name, pool.role, pool.name, spec.zones[0], "10.20.0.5", "running", 60.0)
+        machines.append(fleet.Machine(instance, "", False, datetime.now(UTC), pool.machines[0], digest, "", {}))
+    return [machine.name for machine in fleet.outdated(spec, machines, target)]
 
 
 def load_with_shop(folder: Path, text: str) -> Cluster:

@@ -73,7 +73,7 @@ def face(released: dict[str, str], tmp_path_factory: pytest.TempPathFactory) -> 
 
 
 def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str], commit: str) -> None:
-    """Both versions agree. Only machines that booted the old script are outdated, and `up` would update their agents."""
+    """Both versions agree. Only machines of the first release are outdated, and `up` would update all agents."""
     before = face.healthy()
 
     assert face.run("plan", str(face.file), env=released).stdout == "older: no changes\n"
@@ -81,7 +81,7 @@ def test_the_plan_is_empty_after_an_upgrade(face: Face, released: dict[str, str]
     assert plan["changes"] == []
     has_log_limits = RELEASES.index(commit) >= RELEASES.index("18db4261")
     assert ("logs_unlimited" in {note["code"] for note in plan["notes"]}) is not has_log_limits
-    assert {one["why"] for one in plan["outdated"]} <= {SCRIPT_DIFFERS}
+    assert {one["why"] for one in plan["outdated"]} == ({SCRIPT_DIFFERS} if commit == FIRST_RELEASE else set())
     assert {agent["name"] for agent in plan["agents"]} == {node["hostname"] for node in before["nodes"]}
     assert {agent["old"] is None for agent in plan["agents"]} == {commit == FIRST_RELEASE}
 

@@ -203,13 +203,12 @@ def newer(
 
 
 def test_the_script_of_another_version_is_no_change(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hosts with the old script are outdated."""
     one = provider()
     up(one)
     newer(one, monkeypatch)
 
     assert not plan_of(one)
-    assert {each.name for each in one.outdated()} == machine.on
+    assert list(one.outdated()) == []
 
 
 def test_another_agent_version_makes_no_host_outdated(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -236,7 +235,6 @@ def test_a_new_host_boots_the_script_of_the_present_version(machine: Machine, mo
 
     for name, pool_name in (("prod-web-3", "web"), ("prod-web-2", "web"), ("prod-managers-a-1", "managers")):
         assert user_data(name) == one.scripts()[pool_name], name
-    assert {each.name for each in one.outdated()} == {"prod-managers-b-1", "prod-managers-c-1", "prod-web-1"}
     assert not plan_of(one)
 
 
@@ -260,8 +258,7 @@ def test_a_restarted_host_keeps_its_script(machine: Machine, monkeypatch: pytest
     machine.on.discard("prod-web-1")
     up(one)
 
-    assert user_data("prod-web-1") == before
-    assert "prod-web-1" in {each.name for each in one.outdated()}
+    assert user_data("prod-web-1") == before != one.scripts()["web"]
 
 
 def test_a_group_without_user_data_gets_it(machine: Machine) -> None:

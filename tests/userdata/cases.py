@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
+from functools import cache
 from typing import Any
+
+import pytest
 
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import (
@@ -23,7 +28,7 @@ from bootstrap.model.cluster import (
 )
 from bootstrap.providers.aws.context import node_target as aws_target
 from bootstrap.providers.ssh.provider import TARGET
-from bootstrap.userdata import Download, NodeTarget, render, render_upgrade
+from bootstrap.userdata import Download, NodeTarget, render, render_upgrade, template
 
 AGENT = b"PK\x03\x04 a stand-in for the agent " * 20
 
@@ -124,3 +129,17 @@ def upgrades() -> dict[str, str]:
     """The scripts that upgrade engines, by the source of the engine."""
     groups = (pool("worker", "distro"), full("worker", "docker-ce"))
     return {str(one.docker.packages): render_upgrade(cluster("ssh", one), one) for one in groups}
+
+
+@contextmanager
+def edited_templates() -> Iterator[None]:
+    """Simulate a newer version, in which each template has another comment and each function another command."""
+    read = template.source
+
+    def edit(name: str) -> str:
+        return str(read(name)).replace("\n", "\n# edited\n", 1).replace("\n}\n", "\n  : edited\n}\n")
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(template, "source", edit)
+        patch.setattr(template, "environment", cache(template.environment.__wrapped__))
+        yield

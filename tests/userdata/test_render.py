@@ -30,7 +30,7 @@ from bootstrap.userdata import (
     sizes,
     template_hash,
 )
-from bootstrap.userdata.render import agent_config, as_json
+from bootstrap.userdata.inputs import agent_config, as_json
 from tests.userdata.cases import TARGETS, cluster, full, pool, renderings, script
 
 MADE = full("worker", "docker-ce")
@@ -72,16 +72,7 @@ def test_downloading_the_agent_makes_no_machine_outdated():
     assert template_hash(carried) == template_hash(rendered(b"x"))
 
 
-@pytest.mark.parametrize("provider", ["aws", "gcp", "local"])
-def test_a_hook_that_looks_like_the_download_is_part_of_the_hash(provider: str):
-    def hashed(word: str) -> str:
-        hook = Hook("a", f"\nadd_agent() {{\n  fetching_program\n{word}\n\n  chmod \n# This program fetches \n")
-        return template_hash(script(provider, pool("worker", "image", hooks=Hooks(pre_join=(hook,)))))
-
-    assert hashed("one") != hashed("two")
-
-
-def test_changed_units_make_no_machine_outdated():
+def test_the_units_are_read_from_a_script():
     """They are updated together with the agent."""
     text = rendered(b"x", "gcp")
     units = agent_units(text)
@@ -92,31 +83,12 @@ def test_changed_units_make_no_machine_outdated():
     }
     assert "/etc/systemd/system/docker.service.d/bootstrap-restart.conf" not in units  # old scripts overwrite it
     assert all(f"{unit}END_OF_UNIT\n" in text for unit in units.values())
-    assert template_hash(text.replace("RestartSec=5", "RestartSec=6")) == template_hash(text)
-    assert template_hash(text.replace("RestartSec=120\n", "RestartSec=121\n")) != template_hash(text)
 
 
 def test_any_other_difference_makes_machines_outdated():
     scripts = renderings()
 
     assert len({template_hash(one) for one in scripts.values()}) == len(scripts)
-
-
-@pytest.mark.parametrize("source", ["image", "docker-ce"])
-def test_engine_settings_make_no_machine_outdated(source: str):
-    """`up` changes them on running machines."""
-    fake = Hooks(pre_join=(Hook("a", '\n "daemon": {\n  "x": 1\n },\n'),))
-    group = pool("worker", source, hooks=fake)
-
-    def rendered(daemon: dict[str, object]) -> str:
-        docker = replace(group.docker, daemon=daemon)
-        one = replace(group, docker=docker)
-        return render(cluster("gcp", one), one, TARGETS["gcp"], agent=b"y")
-
-    scripts = [rendered({}), rendered({"log-driver": "x\n },"}), rendered({"log-opts": {"a": ["}"]}, "debug": True})]
-    assert len(set(scripts)) == 3
-    assert len({template_hash(one) for one in scripts}) == 1
-    assert template_hash(rendered({}).replace('"x": 1', '"x": 2')) != template_hash(rendered({}))
 
 
 def test_the_settings_digest_includes_the_engine_s_settings():
@@ -141,28 +113,6 @@ def test_the_cluster_s_engine_version_equals_an_explicit_one():
     digests = [settings_hash(one, pool_, TARGETS["gcp"]) for one, pool_ in ((new, left), (old, left), (old, named))]
 
     assert digests[0] != digests[1] == digests[2]
-
-
-@pytest.mark.parametrize("pretended", ["gcp", "aws", "local"])
-@pytest.mark.parametrize("provider", ["gcp", "aws", "ssh"])
-def test_a_hook_that_looks_like_the_agent_is_part_of_the_hash(provider: str, pretended: str):
-    target = TARGETS[provider]
-    tail = rendered(b"x", pretended)
-    tail = tail[tail.index("add_agent() {") :]
-
-    def hashed(word: str) -> str:
-        group = pool("worker", "image", hooks=Hooks(pre_join=(Hook("a", f"\n{tail}\n{word}\n{tail}"),)))
-        return template_hash(render(cluster("gcp", group), group, target, agent=b"y"))
-
-    assert hashed("one") != hashed("two")
-
-
-def test_a_hook_that_looks_like_a_correction_is_part_of_the_hash():
-    def hashed(word: str) -> str:
-        hook = Hook("a", f"\nplace_agent_units() {{\n}}\n# correction: mine\n{word}\n# end of correction\n")
-        return template_hash(script("gcp", pool("worker", "image", hooks=Hooks(pre_join=(hook,)))))
-
-    assert hashed("one") != hashed("two")
 
 
 def test_on_ssh_the_script_contains_the_agent():

@@ -152,7 +152,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         if not machines:
             return ()
         reasons = [*instances.find_former_profiles(self.cluster, machines)]
-        reasons += fleet.outdated(self._placed, machines, self.scripts())
+        reasons += fleet.outdated(self._placed, machines, self._target)
         if with_disk := [machine.instance for machine in machines if machine.instance.disk and not machine.leaving]:
             reasons += with_former_disks(find_disks(self._context), with_disk)
         return {reason.name: reason for reason in reasons}.values()  # one reason for each

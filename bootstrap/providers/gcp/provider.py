@@ -164,7 +164,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
 
     def outdated(self) -> Iterable[Outdated]:
         machines = instances.find_machines(self._context)
-        reasons = list(fleet.outdated(self.cluster, machines, self.scripts())) if machines else []
+        reasons = list(fleet.outdated(self.cluster, machines, self._target)) if machines else []
         if with_disk := [machine.instance for machine in machines if machine.instance.disk and not machine.leaving]:
             reasons += with_former_disks(self.disks(), with_disk)
         return list({reason.name: reason for reason in reasons}.values())  # one reason for each

@@ -41,7 +41,7 @@ from bootstrap.providers.local.group import (
 from bootstrap.providers.local.host import STORE, WantedHost, describe, existing_hosts, worker_binds
 from bootstrap.providers.local.lan import Lan, existing_lan, run_shell, ssh_target
 from bootstrap.remote.runner import Runner, Terminal, Unreachable
-from bootstrap.userdata import NodeTarget, render, settings_hash
+from bootstrap.userdata import NodeTarget, current_hashes, render, settings_hash
 
 METADATA = "http://169.254.169.254"
 TARGET = NodeTarget(store={"kind": "directory", "path": STORE}, metadata={"kind": "local", "url": METADATA})
@@ -105,14 +105,15 @@ class LocalProvider(LocalDisks):
         return {host.name: host for host in outdated}.values()  # one reason for each
 
     def _find_outdated(self) -> Iterable[Outdated]:
-        templates = {group.name: group.template for group in self._with_templates(self._wanted_groups())}
+        groups = {group.name for group in self._wanted_groups()}
         for record in records.load_hosts(self._folder):
             pool = self.cluster.pool(record.pool)
             if pool is None:
                 continue
+            hashes = current_hashes(self.cluster, pool, TARGET)
             if record.zone not in self.cluster.zones:
                 yield Outdated(record.hostname, f"the zone {record.zone} is not in the inventory any more")
-            elif record.template and record.template != templates.get(record.group):
+            elif record.template and (record.group not in groups or record.template not in hashes):
                 yield Outdated(record.hostname, "new hosts boot with different user-data")
             elif record.image != (pool.image or DEFAULT_IMAGE):
                 yield Outdated(

@@ -777,4 +777,5 @@ fetching_program() {
   put 0600 /run/bootstrap/fetch.py '…'
 }
 
+# Hash of the settings: 26623abc112daf19411063f9a2e311ddb4abe3a40ff25ba830411b823334a7bf
 main "$@"

@@ -524,4 +524,5 @@ UEsDBCBhIHN0YW5kLWluIGZvciB0aGUgYWdlbnQgUEsDBCBhIHN0YW5kLWluIGZvciB0aGUgYWdlbnQg
 END_OF_AGENT
 }
 
+# Hash of the settings: 518f9de30f9645e432fe070128ed62be1fa5197c593f1631f214dfaeb0b20ee5
 main "$@"

@@ -550,4 +550,5 @@ UEsDBCBhIHN0YW5kLWluIGZvciB0aGUgYWdlbnQgUEsDBCBhIHN0YW5kLWluIGZvciB0aGUgYWdlbnQg
 END_OF_AGENT
 }
 
+# Hash of the settings: ada945d3bc0fb40dc058ad6351f5dd0dcc6ca9ad21baa3a6c2152df1740db108
 main "$@"

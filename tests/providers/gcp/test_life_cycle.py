@@ -22,6 +22,7 @@ from bootstrap.providers.base import Instance
 from bootstrap.providers.gcp.identity import GET_TOKENS, PULL, policies
 from bootstrap.providers.gcp.provider import GcpProvider
 from bootstrap.userdata.agent_zip import agent_zipapp
+from bootstrap.userdata import inputs
 from tests.providers.gcp.machine import CANARY, stores_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 from tests.simulators.gcp.calls import OWNER
@@ -142,13 +143,11 @@ def machine(provider: GcpProvider, pool: str) -> Instance:
 
 
 def test_an_additional_manager_is_not_outdated(both: Project, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A newer bootstrap has another boot script, which changes no plan."""
-    scripts = GcpProvider.scripts
-    newer = {name: f"{text}\n# newer\n" for name, text in scripts(both.open(PROD)).items()}
-    monkeypatch.setattr(GcpProvider, "scripts", lambda _: newer)
+    """A newer bootstrap has another revision of the boot script."""
+    monkeypatch.setattr(inputs, "REVISION", inputs.REVISION + 1)
     one = both.open(PROD)
     old, manager = {each.name for each in one.outdated()}, machine(one, "managers")
-    assert (len(old), both.plan(PROD).changes) == (5, ())
+    assert len(old) == 5
 
     one.update_template("managers")
     replacing = {"instance": manager.id, "hostname": manager.hostname, "zone": manager.zone, "since": ""}
@@ -156,6 +155,7 @@ def test_an_additional_manager_is_not_outdated(both: Project, monkeypatch: pytes
 
     assert len(one.instances()) == 6
     assert {each.name for each in one.outdated()} == old
+    monkeypatch.setattr(inputs, "REVISION", inputs.REVISION - 1)  # the next tests share this cluster
     assert any(line.startswith("delete host/") for line in both.up(PROD))
     both.gcp.settle(3600)  # Google allows a machine an hour to shut down
     assert len(both.gcp.machines()) == 9

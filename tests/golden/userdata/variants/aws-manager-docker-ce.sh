@@ -67,3 +67,6 @@ main() {
   start_unit bootstrap-rotate.timer
   mark_prepared
 }
+
+# Hash of the settings: 9fcfd6e7d1ea6df738bf62dc71b931f4208955b8495d17fd887c54512bbef8e9
+main "$@"

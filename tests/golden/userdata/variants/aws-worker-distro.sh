@@ -41,3 +41,6 @@ place_settings() {
 }
 '
 }
+
+# Hash of the settings: 3aa7f8a0f0fe124971e5625ca029e3ed292d7214e3687979c31c6779e15e87de
+main "$@"

@@ -106,3 +106,6 @@ END_OF_SOURCE
   retry run_dnf --setopt=bootstrap-docker.skip_if_unavailable=0 install -- \
     "docker-ce-$version" "docker-ce-cli-$version" containerd.io
 }
+
+# Hash of the settings: 7f81f3ef2379fe35b5a6d461a01fe8304f1f8b18562a8091db784b95a75f6291
+main "$@"

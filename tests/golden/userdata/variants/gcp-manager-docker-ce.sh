@@ -212,3 +212,6 @@ main() {
   start_unit bootstrap-rotate.timer
   mark_prepared
 }
+
+# Hash of the settings: 3856381779053dfdf573712a04d0ef828734fb41a9f13b3f77b5c3005412086e
+main "$@"

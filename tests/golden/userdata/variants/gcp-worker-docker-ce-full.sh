@@ -195,3 +195,6 @@ main() {
   start_unit bootstrap-agent.service
   mark_prepared
 }
+
+# Hash of the settings: 1c1a1ec682643af77e79e308e51559582c542f9ccb73edc57f33fae26e59a17e
+main "$@"

@@ -161,3 +161,6 @@ END_OF_UNIT
   }
   put 0644 /usr/local/lib/bootstrap/installed yes
 }
+
+# Hash of the settings: 6fe884979dafb187f8e489a7decbea48d1642bf9d1e52c515529eee14f227f5a
+main "$@"

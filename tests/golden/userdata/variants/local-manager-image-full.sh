@@ -40,3 +40,6 @@ place_settings() {
 }
 '
 }
+
+# Hash of the settings: 179d9164bb35b28604604cc0fc869a046fd3a45ffc5ffc816e35b9fe280ee32a
+main "$@"

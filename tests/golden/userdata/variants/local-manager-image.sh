@@ -60,3 +60,6 @@ main() {
   start_unit bootstrap-rotate.timer
   mark_prepared
 }
+
+# Hash of the settings: eb5f1d9fed6a297e5bc069047fb8a87270e353a6032dc57ee528b7edb52080a1
+main "$@"

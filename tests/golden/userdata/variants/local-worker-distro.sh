@@ -3,3 +3,6 @@
 # drop_old_hooks add_agent place_settings keeps_settings has_agent checksum_of add_units place_agent_units
 # reload_systemd enable_units is_enabled start_unit complete_installation ensure_engine add_engine remember_engine
 # config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash carried_agent (call)
+
+# Hash of the settings: ba216deb5bbba56a349dcaef69d8d3dd53153ede18695782865f9570e71aaab6
+main "$@"

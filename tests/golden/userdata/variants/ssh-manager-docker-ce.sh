@@ -179,3 +179,6 @@ main() {
   start_unit bootstrap-rotate.timer
   mark_prepared
 }
+
+# Hash of the settings: dc27ca078fcca155f1d33a186fdc8d9443475016f88078c85a12b4fd55306f6c
+main "$@"

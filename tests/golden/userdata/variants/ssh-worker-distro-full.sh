@@ -71,3 +71,6 @@ main() {
   start_unit bootstrap-agent.service
   mark_prepared
 }
+
+# Hash of the settings: fbc41c0f6abf181b4db0dde138632289da1114426a80123b53fe2bc83ca1038d
+main "$@"

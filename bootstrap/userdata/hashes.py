@@ -1,0 +1,47 @@
+"""Hashes of a boot script's settings and revision. They do not depend on the script's text."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from bootstrap.model.cluster import Cluster, Pool, Proxy
+from bootstrap.userdata.inputs import NodeTarget, as_json, collect_settings, proxy_settings
+from bootstrap.userdata.released import released_hash
+
+
+def settings_hash(cluster: Cluster, pool: Pool, node: NodeTarget) -> str:
+    """16 hex digits that change if a plan must update the pool's template, or run the script again on its SSH hosts.
+
+    `log_limits` is in neither hash: a cluster that is restored from a backup gets it, and keeps its hosts.
+    """
+    settings = _without(collect_settings(cluster, pool, node), "pinned")
+    return _hash({**settings, "agent": _without(settings["agent"], "log_limits")})[:16]
+
+
+def machine_hash(settings: Mapping[str, Any]) -> str:
+    """64 hex digits for the result of `collect_settings`, which change if running machines must be replaced.
+
+    They leave out what `up` changes on running machines or in the swarm, and `no_proxy` without a proxy.
+    """
+    agent = _without(settings["agent"], "daemon", "log_limits")
+    agent["swarm"] = _without(agent["swarm"], "autolock", "cert_expiry")
+    unused = {} if settings["system"]["proxied"] else proxy_settings(Proxy())
+    return _hash({**settings, "agent": agent, "system": {**settings["system"], **unused}})
+
+
+def current_hashes(cluster: Cluster, pool: Pool, node: NodeTarget) -> Iterator[str]:
+    """The hashes with which a machine of `pool` is up to date. That of earlier releases is slower, so it comes last."""
+    settings = collect_settings(cluster, pool, node)
+    yield machine_hash(settings)
+    if earlier := released_hash(settings):
+        yield earlier
+
+
+def _without(settings: Mapping[str, Any], *keys: str) -> dict[str, Any]:
+    return {key: value for key, value in settings.items() if key not in keys}
+
+
+def _hash(settings: Mapping[str, Any]) -> str:
+    return hashlib.sha256(as_json(settings).encode()).hexdigest()

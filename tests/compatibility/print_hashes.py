@@ -1,0 +1,28 @@
+"""Prints the hashes of each pool of the inventories in its arguments. It runs with the code of a release."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Iterable, Iterator
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+from bootstrap import inventory
+from bootstrap.userdata import render, settings_hash, template_hash
+
+
+def load_pools(files: Iterable[Path]) -> Iterator[tuple[str, tuple[Any, Any, Any]]]:
+    """A name for each pool, and its arguments of `render`."""
+    for file in files:
+        spec = inventory.load(file)
+        module = import_module(f"bootstrap.providers.{spec.provider}.provider")
+        name = "node_target" if hasattr(module, "node_target") else f"{spec.provider}_target"  # as in 0b4ac13
+        target = getattr(module, "TARGET", None) or getattr(module, name)(spec)
+        yield from ((f"{file.stem}/{pool.name}", (spec, pool, target)) for pool in spec.groups)
+
+
+if __name__ == "__main__":
+    pools = load_pools(map(Path, sys.argv[1:]))
+    json.dump({name: [settings_hash(*pool), template_hash(render(*pool))] for name, pool in pools}, sys.stdout)

@@ -1,0 +1,71 @@
+"""Machines stay up to date with the hashes that the code of earlier releases computes, whatever the templates say."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bootstrap.userdata import current_hashes, settings_hash
+from tests.compatibility import print_hashes
+from tests.compatibility.releases import extract_release
+from tests.userdata.cases import edited_templates
+
+pytestmark = pytest.mark.process
+
+LAST_WITH_TEXT_HASH = "f5385995"
+PROVIDERS: dict[str, dict[str, Any]] = {
+    "aws": {"aws": {"region": "eu-central-1"}, "swarm": {"autolock": True}},
+    "gcp": {"gcp": {"project": "my-project", "region": "europe-west3"}, "swarm": {"cert_expiry": "48h"}},
+    "local": {"swarm": {"data_path_port": 4790}},
+    "ssh": {},
+}
+SYSTEM = {
+    "packages": ["jq", "nfs-common"],
+    "sysctl": {"vm.swappiness": "1"},
+    "ntp": ["10.0.0.1", "ntp.example.com"],
+    "authorized_keys": [f"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAI{'A' * 43} ann's key"],
+}
+HOOKS = {moment: ["hook.sh"] for moment in ("pre_docker", "pre_join", "post_join", "pre_drain")}
+HOOK = """#!/bin/sh\necho 'ü' {{ x }}\n# correction: a\n# end of correction\nadd_agent() {\n "daemon": {},\n}\n"""
+PROXY = {"http": "http://proxy.example.com:3128", "no_proxy": [".example.com"]}
+POOLS: list[dict[str, Any]] = [
+    *({"os": {key: value}} for key, value in SYSTEM.items()),
+    *({"hooks": {key: value}} for key, value in HOOKS.items()),
+    *({"docker": {"packages": source}} for source in ("docker-ce", "distro", "image")),
+    {"docker": {"packages": "docker-ce", "version": "29.1.3", "proxy": PROXY}, "os": SYSTEM, "hooks": HOOKS},
+    {"docker": {"daemon": {"log-driver": "local"}}, "availability": "drain"},
+]
+
+
+def write_inventory(folder: Path, provider: str, pools: list[dict[str, Any]]) -> Path:
+    def size(number: int) -> dict[str, Any]:
+        return {"hosts": [{"address": f"10.0.0.{number}"}]} if provider == "ssh" else {"count": 1}
+
+    named = {f"p{number}": {**size(number), **pool} for number, pool in enumerate(pools, 2)}
+    head = {"version": 1, "cluster": "older", "provider": provider, **PROVIDERS[provider]}
+    file = folder / f"{provider}.yml"
+    file.write_text(json.dumps({**head, "managers": size(1), "pools": named}))
+    (folder / "hook.sh").write_text(HOOK, encoding="utf-8")
+    return file
+
+
+@pytest.mark.parametrize("commit", ["0b4ac13", "a64756f", "18db4261", "140e27e4", LAST_WITH_TEXT_HASH])
+def test_machines_of_a_release_stay_current_after_all_templates_are_edited(commit: str, tmp_path: Path) -> None:
+    """Machines of 48faf95 have been outdated since 0b4ac13. For its templates and SSH hosts, see test_stored.py."""
+    disks = [] if commit == "0b4ac13" else [{"data": "10GiB"}]
+    files = [write_inventory(tmp_path, name, POOLS if name == "ssh" else POOLS + disks) for name in PROVIDERS]
+    env = {**os.environ, **extract_release(commit, tmp_path)}
+    released = json.loads(subprocess.check_output([sys.executable, print_hashes.__file__, *files], env=env, timeout=60))
+
+    with edited_templates():
+        for name, pool in print_hashes.load_pools(files):
+            settings, machine = released[name]
+            _, recognised = current_hashes(*pool)
+            assert settings_hash(*pool) == settings, name
+            assert name.startswith("ssh/") or recognised == machine, name  # SSH hosts have only the first hash
