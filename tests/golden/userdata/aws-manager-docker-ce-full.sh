@@ -161,9 +161,12 @@ passing='resolve host|failure resolving|failed to fetch|unable to fetch|connect|
 passing="$passing|get lock|locked by|failed to download|cannot download|network|temporary failure|error: 50[0-9]"
 passing="$passing|unexpected size|sum mismatch|checksum|mirror sync|not valid yet|is expired"
 passing="$passing|curl: \((5|6|7|18|28|35|52|55|56)\)|curl error \("
+passing="$passing|transaction lock|no such file or directory: ./var/cache/dnf"
 
 is_refused() {
-  grep -Eqi "$refused" "$out" || { grep -q 'is not signed' "$out" && ! grep -q 'Failed to fetch' "$out"; }
+  ! grep -q 'transaction lock' "$out" || return 1
+  grep -Eqi "$refused" "$out" ||
+    { [ "$tools" = apt ] && grep -q 'is not signed' "$out" && ! grep -q 'Failed to fetch' "$out"; }
 }
 
 # unattended-upgrades often holds dpkg's lock on a new machine.
@@ -199,7 +202,7 @@ add_packages() {
     retry add_from_apt $missing
   else
     # shellcheck disable=SC2086
-    retry run_dnf install -- $missing
+    retry run_dnf install $missing
   fi
 }
 
@@ -552,23 +555,6 @@ start_unit() {
   esac
 }
 
-# correction: dnf5 refuses `--` before version 5.4.3.
-adapt_dnf() {
-  dnf() {
-    for word in "$@"; do
-      shift
-      [ "$word" = -- ] || set -- "$@" "$word"
-    done
-    command dnf "$@"
-  }
-  # On Amazon Linux, an update of the SSM agent can hold rpm's lock and clear dnf's cache.
-  if [ "$tools" = dnf ]; then
-    passing="$passing|transaction lock|no such file or directory: ./var/cache/dnf"
-    is_refused() { ! grep -q 'transaction lock' "$out" && grep -Eqi "$refused" "$out"; }
-  fi
-}
-# end of correction
-
 # A power failure can interrupt dpkg. Then apt installs nothing, and an engine that was only unpacked does not start.
 complete_installation() {
   [ "$tools" = apt ] && [ -n "$(dpkg --audit)" ] || return 0
@@ -640,9 +626,8 @@ take_from_dnf() {
     almalinux | centos | ol | rocky) family=centos ;;
     *) refuse "Docker has no packages for $ID: set docker.packages to distro" ;;
   esac
-  # correction: Docker builds no more packages for centos/8.
+  # Docker builds no more packages for centos/8.
   [ "$family/${VERSION_ID%%.*}" != centos/8 ] || family=rhel
-  # end of correction
   command -v gpg >/dev/null || add_packages gnupg2
   fetch_key /etc/pki/rpm-gpg/bootstrap-docker.asc 060A61C51B558A7F742B77AAC52FEB6B621E9F35
   put 0644 /etc/yum.repos.d/bootstrap-docker.repo <<END_OF_SOURCE
@@ -656,7 +641,7 @@ END_OF_SOURCE
     ! is_installed "$other" || retry run_dnf remove "$other"
   done
   dnf -q versionlock list >/dev/null 2>&1 || retry run_dnf install 'dnf-command(versionlock)'
-  retry run_dnf --setopt=bootstrap-docker.skip_if_unavailable=0 install -- \
+  retry run_dnf --setopt=bootstrap-docker.skip_if_unavailable=0 install \
     "docker-ce-$version" "docker-ce-cli-$version" containerd.io
 }
 
@@ -744,12 +729,8 @@ main() {
   report_progress
   remember_engine
   detect_system
-  # correction: for dnf5.
-  adapt_dnf
-  # end of correction
-  # correction: apt would wait minutes for man-db's index. Its daily timer builds it instead.
+  # apt would wait minutes for man-db's index. Its daily timer builds it instead.
   is_prepared || rm -f "$root/var/lib/man-db/auto-update"
-  # end of correction
   use_proxies
   add_system_packages
   apply_sysctls

@@ -161,9 +161,12 @@ passing='resolve host|failure resolving|failed to fetch|unable to fetch|connect|
 passing="$passing|get lock|locked by|failed to download|cannot download|network|temporary failure|error: 50[0-9]"
 passing="$passing|unexpected size|sum mismatch|checksum|mirror sync|not valid yet|is expired"
 passing="$passing|curl: \((5|6|7|18|28|35|52|55|56)\)|curl error \("
+passing="$passing|transaction lock|no such file or directory: ./var/cache/dnf"
 
 is_refused() {
-  grep -Eqi "$refused" "$out" || { grep -q 'is not signed' "$out" && ! grep -q 'Failed to fetch' "$out"; }
+  ! grep -q 'transaction lock' "$out" || return 1
+  grep -Eqi "$refused" "$out" ||
+    { [ "$tools" = apt ] && grep -q 'is not signed' "$out" && ! grep -q 'Failed to fetch' "$out"; }
 }
 
 # unattended-upgrades often holds dpkg's lock on a new machine.
@@ -199,7 +202,7 @@ add_packages() {
     retry add_from_apt $missing
   else
     # shellcheck disable=SC2086
-    retry run_dnf install -- $missing
+    retry run_dnf install $missing
   fi
 }
 
@@ -415,23 +418,6 @@ start_unit() {
   esac
 }
 
-# correction: dnf5 refuses `--` before version 5.4.3.
-adapt_dnf() {
-  dnf() {
-    for word in "$@"; do
-      shift
-      [ "$word" = -- ] || set -- "$@" "$word"
-    done
-    command dnf "$@"
-  }
-  # On Amazon Linux, an update of the SSM agent can hold rpm's lock and clear dnf's cache.
-  if [ "$tools" = dnf ]; then
-    passing="$passing|transaction lock|no such file or directory: ./var/cache/dnf"
-    is_refused() { ! grep -q 'transaction lock' "$out" && grep -Eqi "$refused" "$out"; }
-  fi
-}
-# end of correction
-
 # Install the engine, unless there is one.
 ensure_engine() {
   command -v dockerd >/dev/null || add_engine
@@ -489,12 +475,8 @@ main() {
   report_progress
   remember_engine
   detect_system
-  # correction: for dnf5.
-  adapt_dnf
-  # end of correction
-  # correction: apt would wait minutes for man-db's index. Its daily timer builds it instead.
+  # apt would wait minutes for man-db's index. Its daily timer builds it instead.
   is_prepared || rm -f "$root/var/lib/man-db/auto-update"
-  # end of correction
   add_system_packages
   place_hooks
   add_agent

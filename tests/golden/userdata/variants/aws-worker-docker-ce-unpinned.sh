@@ -79,9 +79,8 @@ take_from_dnf() {
     almalinux | centos | ol | rocky) family=centos ;;
     *) refuse "Docker has no packages for $ID: set docker.packages to distro" ;;
   esac
-  # correction: Docker builds no more packages for centos/8.
+  # Docker builds no more packages for centos/8.
   [ "$family/${VERSION_ID%%.*}" != centos/8 ] || family=rhel
-  # end of correction
   command -v gpg >/dev/null || add_packages gnupg2
   fetch_key /etc/pki/rpm-gpg/bootstrap-docker.asc 060A61C51B558A7F742B77AAC52FEB6B621E9F35
   put 0644 /etc/yum.repos.d/bootstrap-docker.repo <<END_OF_SOURCE
@@ -91,19 +90,18 @@ baseurl=$repository/linux/$family/${VERSION_ID%%.*}/\$basearch/stable
 gpgcheck=1
 gpgkey=file:///etc/pki/rpm-gpg/bootstrap-docker.asc
 END_OF_SOURCE
-  # correction: a distribution at its end of life gets its last version.
+  # A distribution at its end of life gets its last version.
   retry dnf -q -y repoquery --repo=bootstrap-docker --latest-limit=1 '--queryformat=%{version}\n' docker-ce
   newest=$(grep -Ex '[0-9.]+' "$out" | sort -V | tail -n 1)
   if [ -n "$newest" ] && ! printf '%s\n' "$version" "$newest" | sort -CV; then
     log "warning: there is no docker-ce $version for $ID $VERSION_ID: taking its last one, $newest"
     version=$newest
   fi
-  # end of correction
   for other in docker docker-client docker-common docker-engine podman-docker runc; do
     ! is_installed "$other" || retry run_dnf remove "$other"
   done
   dnf -q versionlock list >/dev/null 2>&1 || retry run_dnf install 'dnf-command(versionlock)'
-  retry run_dnf --setopt=bootstrap-docker.skip_if_unavailable=0 install -- \
+  retry run_dnf --setopt=bootstrap-docker.skip_if_unavailable=0 install \
     "docker-ce-$version" "docker-ce-cli-$version" containerd.io
 }
 

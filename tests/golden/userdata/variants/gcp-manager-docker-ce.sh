@@ -194,12 +194,8 @@ main() {
   report_progress
   remember_engine
   detect_system
-  # correction: for dnf5.
-  adapt_dnf
-  # end of correction
-  # correction: apt would wait minutes for man-db's index. Its daily timer builds it instead.
+  # apt would wait minutes for man-db's index. Its daily timer builds it instead.
   is_prepared || rm -f "$root/var/lib/man-db/auto-update"
-  # end of correction
   add_system_packages
   place_hooks
   add_agent

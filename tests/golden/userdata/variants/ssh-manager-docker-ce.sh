@@ -159,9 +159,6 @@ main() {
   report_progress
   remember_engine
   detect_system
-  # correction: for dnf5.
-  adapt_dnf
-  # end of correction
   add_system_packages
   place_hooks
   add_agent

@@ -47,9 +47,6 @@ main() {
   report_progress
   remember_engine
   detect_system
-  # correction: for dnf5.
-  adapt_dnf
-  # end of correction
   use_proxies
   add_system_packages
   apply_sysctls
