@@ -14,6 +14,7 @@ import pytest
 from bootstrap.userdata import current_hashes, settings_hash
 from tests.compatibility import print_hashes
 from tests.compatibility.releases import extract_release
+from tests.samples import sampled
 from tests.userdata.cases import edited_templates
 
 pytestmark = pytest.mark.process
@@ -55,7 +56,7 @@ def write_inventory(folder: Path, provider: str, pools: list[dict[str, Any]]) ->
     return file
 
 
-@pytest.mark.parametrize("commit", ["0b4ac13", "a64756f", "18db4261", "140e27e4", LAST_WITH_TEXT_HASH])
+@pytest.mark.parametrize("commit", sampled(["0b4ac13", "a64756f", "18db4261", "140e27e4", LAST_WITH_TEXT_HASH], 5))
 def test_machines_of_a_release_stay_current_after_all_templates_are_edited(commit: str, tmp_path: Path) -> None:
     """Machines of 48faf95 have been outdated since 0b4ac13. For its templates and SSH hosts, see test_stored.py."""
     disks = [] if commit == "0b4ac13" else [{"data": "10GiB"}]

@@ -21,8 +21,8 @@ from bootstrap.core.plan.planning import diff
 from bootstrap.providers.base import Instance
 from bootstrap.providers.gcp.identity import GET_TOKENS, PULL, policies
 from bootstrap.providers.gcp.provider import GcpProvider
-from bootstrap.userdata.agent_zip import agent_zipapp
 from bootstrap.userdata import inputs
+from bootstrap.userdata.agent_zip import agent_zipapp
 from tests.providers.gcp.machine import CANARY, stores_of
 from tests.providers.gcp.runs import WEB, Project, gcp_cluster
 from tests.simulators.gcp.calls import OWNER
