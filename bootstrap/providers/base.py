@@ -118,6 +118,14 @@ class HasTemplates(Protocol):
 
 
 @runtime_checkable
+class SavesScripts(HasTemplates, Protocol):
+    """A provider that can read the boot scripts in its templates."""
+
+    def saved_scripts(self) -> Mapping[str, tuple[str, str]]:
+        """The pool and the boot script of each existing template, by the key of its resource."""
+
+
+@runtime_checkable
 class InheritsMarks(Protocol):
     """A provider whose groups can recreate a machine with the mark that `leave` has set. It would never join."""
 

@@ -13,6 +13,8 @@ from bootstrap.errors import BootstrapError
 MAX_SCRIPT_BYTES = 2 << 20  # bytes of a script, if its provider has no limit
 
 _HASH_LABEL = "\n# Hash of the settings: "
+# The hash of the agent's zip file, and its content.
+_AGENT = re.compile(r"  echo [0-9a-f]{64}\n|<<'END_OF_AGENT'\n[A-Za-z0-9+/=\n]*")
 
 # The content of agent.json, the last file in the script that contains text from a user.
 _AGENT_JSON = re.compile(r"^  put 0600 /etc/bootstrap/agent\.json ('\{\n.*?^\}\n')$", re.MULTILINE | re.DOTALL)
@@ -25,6 +27,11 @@ _UNIT = re.compile(r"^  put 0644 (/\S+) <<'END_OF_UNIT'\n(.*?)^END_OF_UNIT$", re
 def template_hash(script: str) -> str:
     """The `machine_hash` of a script that this version has rendered. No text from a user follows it."""
     return script.rsplit(_HASH_LABEL, 1)[1].partition("\n")[0]
+
+
+def is_same_script(old: str, new: str) -> bool:
+    """Whether they differ at most in the agent. `up` updates it in place, and its bytes depend on zlib's version."""
+    return old == new or _AGENT.sub("", old) == _AGENT.sub("", new)
 
 
 def agent_units(script: str) -> dict[str, str]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
@@ -16,8 +17,10 @@ from moto.ec2.models import ec2_backends
 from bootstrap.clouds.aws import Aws
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.core.health.unapplied import unapplied_notes
+from bootstrap.core.phases import boot_scripts
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.planning import diff
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, OperatingSystem, Size
 from bootstrap.model.resource import Plan
@@ -35,6 +38,7 @@ from tests.simulators.aws.reserve import arrive_all
 from tests.simulators.aws.saved import once
 from tests.simulators.gcp.project import FakeGcp
 from tests.simulators.gcp.resources import ROOT
+from tests.userdata.cases import edited_templates
 
 WEB = pool("web", Size(1, 6, 3))
 MADE = cluster(WEB, pool("db", 1))
@@ -226,7 +230,7 @@ def test_up_twice_is_an_empty_plan(subject: Subject) -> None:
     assert {machine.zone for machine in one.instances() if machine.pool == "managers"} == {"a", "b", "c"}
 
 
-def test_a_new_script_makes_machines_outdated_but_replaces_none(subject: Subject) -> None:
+def test_a_changed_setting_makes_machines_outdated_but_replaces_none(subject: Subject) -> None:
     before = ids(created(subject), "web")
     one = subject.open(cluster(replace(WEB, availability="drain"), pool("db", 1)))
     if isinstance(one, FakeProvider):
@@ -236,6 +240,21 @@ def test_a_new_script_makes_machines_outdated_but_replaces_none(subject: Subject
 
     assert ids(one, "web") == before
     assert {web(one, number).hostname for number in (1, 2, 3)} <= {old.name for old in one.outdated()}
+
+
+def test_up_gives_an_edited_script_to_new_machines_only(subject: Subject, monkeypatch: pytest.MonkeyPatch) -> None:
+    if isinstance(created(subject), FakeProvider):
+        return  # it has no templates
+    monkeypatch.setattr(boot_scripts, "read_swarm", lambda _: None)  # these machines run no agent
+    console = Mock()
+    with edited_templates():
+        one = subject.open(MADE)
+        before = plan(one)
+        boot_scripts.update_scripts(Session(one.cluster, one, FakeClock(), say=print), console, before)
+        after = plan(one)
+
+    assert before.changes == before.outdated == after.changes == after.outdated == ()
+    assert {": edited" in script for _, script in one.saved_scripts().values()} == {True}
 
 
 def test_a_plan_names_the_changed_settings_of_new_machines(subject: Subject) -> None:

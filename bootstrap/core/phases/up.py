@@ -18,6 +18,7 @@ from bootstrap.core.phases.applying import (
     update_agents,
     without_kinds,
 )
+from bootstrap.core.phases.boot_scripts import update_scripts
 from bootstrap.core.phases.confirming import confirm_plan, make_plan
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.leftovers import report_leftovers
@@ -91,6 +92,7 @@ def apply_confirmed(session: Session, console: Console, plan: Plan, *, wait: boo
     Returns the plan that had what is inside the swarm. The kinds in `later` are left to the caller.
     """
     update_agents(session, console, plan)
+    update_scripts(session, console, plan)
     plan = without_kinds(undo_enlargement(session, console, plan), later)
     # The stacks need a second plan if no manager responded, or if the home of a volume depends on new machines.
     is_partial = bool(plan.unknown or refuse_undecided(plan))

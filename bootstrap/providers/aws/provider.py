@@ -147,6 +147,9 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
             self.scripts()
         return ()
 
+    def saved_scripts(self) -> Mapping[str, tuple[str, str]]:
+        return {template.key: (template.pool, template.script) for template in existing_templates(self._context)}
+
     def outdated(self) -> Iterable[Outdated]:
         machines = instances.find_machines(self._context)
         if not machines:

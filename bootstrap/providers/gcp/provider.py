@@ -162,6 +162,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         later = (groups.InstanceGroup, GcpHost, snapshots.SnapshotSchedule)
         return with_dependencies(list_in_parallel(listings), InstanceTemplate, later)
 
+    def saved_scripts(self) -> Mapping[str, tuple[str, str]]:
+        return {template.key: (template.pool, template.script) for template in existing_templates(self._context)}
+
     def outdated(self) -> Iterable[Outdated]:
         machines = instances.find_machines(self._context)
         reasons = list(fleet.outdated(self.cluster, machines, self._target)) if machines else []

@@ -26,7 +26,7 @@ class Group(Resource):
 
     New hosts boot with the group's user-data, like those of a cloud's launch template. Changed `settings` update the
     group, and running hosts keep theirs. A different script with the same settings, as a newer version of this program
-    renders it, is not a change: each run that creates a host saves its own script first.
+    renders it, is not a change: `up` and each run that creates a host save their own script first.
     """
 
     kind: ClassVar[str] = "group"

@@ -34,6 +34,7 @@ from bootstrap.providers.local.group import (
     empty_removed_groups,
     mark_leaving,
     refilled,
+    renew_template,
     unmark_leaving,
     wanted_groups,
     with_template,
@@ -98,6 +99,13 @@ class LocalProvider(LocalDisks):
             *existing_hosts(name, hosts),
             *(purged_disks(name, self) if purge else ()),
         ]
+
+    def saved_scripts(self) -> Mapping[str, tuple[str, str]]:
+        return {as_resource(self.cluster.name, group).key: (group.pool, group.user_data) for group in self._groups()}
+
+    def update_template(self, pool: str) -> None:
+        for group in self._with_templates([group for group in self._groups() if group.pool == pool]):
+            renew_template(self.cluster.name, group)
 
     def outdated(self) -> Iterable[Outdated]:
         hosts = (describe(host, None) for host in records.load_hosts(self._folder) if host.data)
