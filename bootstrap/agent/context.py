@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple, TextIO
 
 from bootstrap.agent.protocol.config import AgentConfig
+from bootstrap.agent.protocol.names import CONTROL_COPY_FILE
 
 from .engine.api import SOCKET, Engine
 from .engine.service import Service, SystemdService
@@ -91,7 +92,8 @@ def open_context(root: str = "/", *, engine_is_off: bool = False, agent: str = "
         with open(paths.config, encoding="utf-8") as file:
             config = json.load(file)
         engine = Engine(config.get("socket", SOCKET))
-        store = open_store(config["store"], Engine(os.devnull) if engine_is_off else engine)
+        copy = paths.at(CONTROL_COPY_FILE) if config.get("role") == "manager" else ""
+        store = open_store(config["store"], Engine(os.devnull) if engine_is_off else engine, copy)
         metadata = open_metadata({**config["store"], **config["metadata"]}, store)
     except (OSError, ValueError, KeyError, TypeError) as error:
         reason = f"{type(error).__name__}: {error}"
@@ -99,15 +101,18 @@ def open_context(root: str = "/", *, engine_is_off: bool = False, agent: str = "
     return Context(config, paths, engine, store, metadata, Clock(), random.SystemRandom(), SystemdService(), agent)
 
 
-def open_store(config: Mapping[str, Any], engine: Any = None) -> Store:
+def open_store(config: Mapping[str, Any], engine: Any = None, copy: str = "") -> Store:
+    """On a cloud, the file `copy` gets a copy of the control object."""
     if config.get("kind") == "directory":
         from .store.directory import DirectoryStore
 
         return DirectoryStore(config["path"])
     if config.get("kind") in CLOUDS:
+        from .store.copying import CopyingStore
         from .store.objects import ObjectStore
 
-        return ObjectStore(import_cloud(config["kind"], "stores").open_stores(config), config["cluster"])
+        stores = import_cloud(config["kind"], "stores").open_stores(config)
+        return CopyingStore(stores, config["cluster"], copy) if copy else ObjectStore(stores, config["cluster"])
     if config.get("kind") == "swarm":
         from .store.swarm import SwarmStore
 

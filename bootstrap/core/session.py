@@ -22,6 +22,7 @@ from bootstrap.core.events import Event
 from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.services import with_service_findings
 from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, find_cause, status_document
+from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.plan.account import find_account_refusals
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.copies import adds_machine, supply_nodes, with_supplies
@@ -263,6 +264,7 @@ class Session:
             self.clock.sleep(POLL_INTERVAL)
         if isinstance(view, View):
             return view
+        refuse_lost_control(self.cluster, self.provider)
         raise no_cluster_error(self.cluster) if self.provider.control() is None else no_quorum_error(self.cluster, view)
 
     def ask_leader(self) -> Agent:
@@ -305,6 +307,7 @@ class Session:
 
     def upkeep(self, on: bool) -> None:
         """Resume or pause the automatic upkeep by the leader."""
+        refuse_lost_control(self.cluster, self.provider)
         self.provider.change_control(lambda current: {**current, "reconcile": on})
 
     def known_instances(self) -> tuple[Sequence[Instance], Collection[str]]:

@@ -189,6 +189,23 @@ class StartsEarly(Protocol):
 
 
 @runtime_checkable
+class HasBucket(Protocol):
+    """A provider that keeps the control object in a bucket, where it can be deleted while the swarm works."""
+
+    def find_lost_uid(self) -> str | None:
+        """The UID of the cluster's machines if their control object is missing, else None."""
+
+    def put_control_back(self, copy: Control) -> None:
+        """Write the control object. BootstrapError if another one exists."""
+
+    def advise_undelete(self) -> str:
+        """The cloud's command that restores the deleted control object; "" if none is known."""
+
+    def require_no_machines(self) -> None:
+        """BootstrapError if machines with the cluster's name exist, whatever their UID."""
+
+
+@runtime_checkable
 class ReadsFromHosts(Protocol):
     """A provider that connects to each machine to read its state."""
 

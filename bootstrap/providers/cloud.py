@@ -11,14 +11,15 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Generic, Protocol, TypeVar
 
-from bootstrap.agent.protocol.control import NO_CONTROL, Change, Control, exists
+from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Change, Control, exists, parse_control
+from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store.objects import ObjectStore
 from bootstrap.clouds.reads import Reads, read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.finding import Finding, Outcome
 from bootstrap.model.resource import Resource
-from bootstrap.providers import control, fleet, object_lock, object_store
+from bootstrap.providers import control, fleet, namesakes, object_lock, object_store
 from bootstrap.providers.base import Instance, LockInfo, SshTarget
 from bootstrap.remote import openssh
 from bootstrap.remote.connections import Connections
@@ -115,6 +116,10 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """What the cloud's resources need to find and mark those of the cluster with this UID."""
 
     @abstractmethod
+    def _find_namesakes(self) -> Sequence[namesakes.Namesake]:
+        """The machines with the cluster's name, whatever their UID."""
+
+    @abstractmethod
     def _mark(self, instance: Instance, word: str) -> None:
         """Mark the machine for deletion with SHRINK or REPLACE, so that its agent sees it too; "" removes the mark."""
 
@@ -146,7 +151,27 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         return object_store.read_control(self._bucket, self.cluster.name)
 
     def retire(self) -> None:
+        """A lost control object is written again, so that an interrupted `down` finds the UID without the machines."""
+        if uid := self.find_lost_uid():
+            self.put_control_back(parse_control({"name": self.cluster.name, "uid": uid, "phase": DESTROYED}))
         control.retire(self._objects, self.cluster.name)
+
+    def find_lost_uid(self) -> str | None:
+        try:
+            is_missing = control.read(self._objects, self.cluster.name) is None
+        except BootstrapError:  # an unreadable object is not lost, and `down` deletes its cluster too
+            return None
+        return self._find_owner() if is_missing else None
+
+    def put_control_back(self, copy: Control) -> None:
+        with control.translate_store_errors(self.cluster.name):
+            self._objects.swap(copy, NO_GENERATION)
+
+    def advise_undelete(self) -> str:
+        return ""
+
+    def require_no_machines(self) -> None:
+        namesakes.refuse_remaining(self.cluster.name, self._find_namesakes(), self._bucket.name)
 
     def change_control(self, how: Change) -> None:
         control.change_existing(self._objects, self.cluster.name, how)
@@ -211,7 +236,17 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
 
         With `kept`, also finds a cluster of which only backups are left.
         """
-        return self._context_for(object_store.find_uid(self._bucket, self.cluster.name, kept=kept) or self._uid)
+        uid = object_store.find_uid(self._bucket, self.cluster.name, kept=kept, of_machines=self._find_owner)
+        return self._context_for(uid or self._uid)
+
+    def _find_owner(self) -> str | None:
+        return namesakes.find_owner(self._find_namesakes(), self._bucket.name)
+
+    def _lost_control(self, *, purge: bool) -> list[Resource]:
+        """The object that `retire` writes in the place of a lost one, so that `down` deletes it."""
+        if (uid := self.find_lost_uid()) is None:
+            return []
+        return [object_store.ObjectControl(self.cluster.name, 0, {}, {}, uid=uid, bucket=self._bucket, purge=purge)]
 
     @cached_property
     def _uid(self) -> str:

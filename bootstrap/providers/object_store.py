@@ -139,8 +139,10 @@ def read_control(bucket: Bucket, cluster: str) -> Control | None:
     return None if current is None or current["ended"] else current
 
 
-def find_uid(bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
-    """The cluster's UID from the control object, or else from the bucket's mark. None if there is no cluster.
+def find_uid(
+    bucket: Bucket, cluster: str, *, kept: bool = False, of_machines: Callable[[], str | None] = lambda: None
+) -> str | None:
+    """The cluster's UID from the control object, or else from its machines or the bucket's mark. None without a cluster.
 
     With `kept`, also finds a deleted cluster of which only backups are left.
     """
@@ -151,7 +153,7 @@ def find_uid(bucket: Bucket, cluster: str, *, kept: bool = False) -> str | None:
             raise
         return uid
     if current is None:
-        return _marked_uid(bucket, cluster)
+        return of_machines() or _marked_uid(bucket, cluster)
     return str(current["uid"]) if kept or not current["ended"] else None
 
 

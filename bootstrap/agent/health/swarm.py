@@ -42,12 +42,19 @@ PHASES = {
 def missing_control(facts: Facts) -> Iterator[Problem]:
     if facts.instances:
         message = "its machines exist, but the control object that identifies their swarm is gone"
-        yield Problem("control_lost", None, message, advise_new_swarm(facts.outline, facts.up), DURING_RUN)
+        outline = facts.outline
+        fix = advise_lost_control(outline.file) if outline.on_cloud else advise_new_swarm(outline, facts.up)
+        yield Problem("control_lost", None, message, fix, DURING_RUN)
         return
     fix = facts.up
     if facts.outline.has_data_backups:  # a lost cluster looks like one that never existed
         fix = f"run `{fix}` for a new cluster, or `{fix} --restore` to create a lost one with the backups of its data"
     yield Problem("no_cluster", None, "the cluster does not exist yet", fix, DURING_RUN)
+
+
+def advise_lost_control(file: str) -> str:
+    """For a cluster on a cloud."""
+    return f"run `bootstrap recover {file}`, which restores the object's last version; services keep running"
 
 
 def advise_new_swarm(outline: Outline, up: str) -> str:

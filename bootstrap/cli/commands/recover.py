@@ -11,8 +11,9 @@ from bootstrap.cli.commands.unlock import read_key
 from bootstrap.cli.console import RunConsole
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
+from bootstrap.core.lost_control import is_control_lost
 from bootstrap.core.operations.lost_quorum import FormerMember
-from bootstrap.core.phases.recover import Prompts, recover_quorum, restore_backup
+from bootstrap.core.phases.recover import Prompts, recover_control, recover_quorum, restore_backup
 from bootstrap.errors import UsageError
 from bootstrap.model.secret import Secret
 
@@ -29,15 +30,9 @@ from bootstrap.model.secret import Secret
 @option("--confirm", metavar="NAME", help="The cluster's name, to confirm in advance. --yes is not enough.")
 @click.pass_obj
 def command(
-    run: Run,
-    file: Path,
-    *,
-    backup: str | None,
-    older: bool,
-    survivor: str | None,
-    lost: tuple[str, ...],
+    run: Run, file: Path, *, backup: str | None, older: bool, survivor: str | None, lost: tuple[str, ...],
     confirm: str | None,
-) -> None:
+) -> None:  # fmt: skip
     """Restore a lost quorum, or a backup after all managers were lost.
 
     If half of the managers or more are lost permanently, the others cannot change the swarm any more. This command
@@ -46,6 +41,8 @@ def command(
     their old data; they, or new machines, join again until there are as many as the inventory wants.
 
     If no manager survives, --from restores a backup on new managers. Changes after the backup are lost.
+
+    If the control object or its bucket was deleted on a cloud, this command only restores them, from the managers' copy.
     """
     _check_options(backup, survivor, lost)
     session = run.open(file)  # reads and checks the inventory
@@ -54,6 +51,8 @@ def command(
     run.resume_with("recover", file)
     if backup is not None:
         restore_backup(session, RunConsole(run), prompts, backup, older=older)
+    elif not (lost or survivor) and is_control_lost(session.provider):
+        recover_control(session, RunConsole(run), prompts)
     else:
         recover_quorum(session, RunConsole(run), prompts, survivor=survivor, lost=lost)
 

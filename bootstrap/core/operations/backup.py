@@ -14,6 +14,7 @@ from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING, Control, pa
 from bootstrap.agent.protocol.names import HOOK_TIMEOUT
 from bootstrap.agent.protocol.requests import Restore
 from bootstrap.core.events import Event, Note
+from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.operations.homes import read_volume_states
 from bootstrap.core.operations.lost_quorum import FormerMember, find_loss
 from bootstrap.core.operations.recovery import restore_quorum
@@ -121,6 +122,7 @@ def read_backup(session: Session, source: str, *, older: bool = False) -> Backup
 
     `older` allows one that is not the newest.
     """
+    refuse_lost_control(session.cluster, session.provider)
     control = session.provider.control() or _lost_control(session)
     file, stored = Path(source), session.provider.backups()
     known = [name for name in stored if _is_ours(session, name, control["uid"])]

@@ -14,6 +14,7 @@ from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import Remains
 from bootstrap.agent.protocol.control import FORMED, RECOVERING, Control, timer
 from bootstrap.agent.protocol.requests import Recover
+from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.session import Session
 from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.errors import BootstrapError
@@ -213,6 +214,7 @@ def _find_earlier_data(look: _Look, control: Control) -> Iterator[FormerMember]:
 def require_formed_control(session: Session) -> Control:
     control = session.provider.control()
     if control is None or control["phase"] not in {FORMED, RECOVERING}:
+        refuse_lost_control(session.cluster, session.provider)
         raise _error(session, "there is no swarm to recover", f"run `bootstrap up {session.cluster.file}`")
     return control
 

@@ -16,6 +16,7 @@ from bootstrap.agent.protocol.names import LABEL_HOLD, is_suspended
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
+from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.operations.homes import guard_machines, rehome
 from bootstrap.core.operations.remove import Member
 from bootstrap.core.operations.replace import refuse_pair, replace_workers
@@ -103,6 +104,7 @@ def all_steps(left: Sequence[OutdatedMember], batches: Mapping[str, int]) -> lis
 
 def require_cluster(session: Session) -> None:
     if session.provider.control() is None:
+        refuse_lost_control(session.cluster, session.provider)
         raise no_cluster_error(session.cluster)
 
 

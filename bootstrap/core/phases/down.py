@@ -8,6 +8,7 @@ from bootstrap.checkpoint import reach
 from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
 from bootstrap.model.resource import Plan
+from bootstrap.providers.base import HasBucket
 from bootstrap.providers.disks import Disk
 
 
@@ -37,6 +38,8 @@ def delete_cluster(
                 reach("down.retired")
                 progress.follow(session.apply(plan, parallel=console.parallel), finish=True)
             reach("down.applied")
+        if isinstance(session.provider, HasBucket):
+            session.provider.require_no_machines()
         remove_context()
         reach("down.forgotten")
     return plan, [] if purge else disks

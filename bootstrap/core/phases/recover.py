@@ -6,15 +6,21 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from bootstrap.agent.protocol.requests import Recover
+from bootstrap.core.lost_control import find_copy
 from bootstrap.core.operations.backup import check_loss, find_new_managers, prepare_hosts, read_backup, restore
 from bootstrap.core.operations.lost_quorum import FormerMember, Loss, find_loss
 from bootstrap.core.operations.recovery import NO_KEY, check_unlock_key, read_final_status, restore_quorum
 from bootstrap.core.phases.console import Console
+from bootstrap.core.plan.planning import diff
+from bootstrap.core.reads import one_pass
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
+from bootstrap.model.resource import Plan
 from bootstrap.model.secret import Secret
-from bootstrap.providers.base import RECOVER
+from bootstrap.providers.base import RECOVER, HasBucket
 from bootstrap.remote.agent import Agent
+
+BUCKET_KINDS = frozenset({"bucket", "bucket-access", "agent-file"})  # what can be lost with the control object
 
 
 class Prompts(Protocol):
@@ -48,6 +54,42 @@ def restore_backup(session: Session, console: Console, prompts: Prompts, source:
         console.follow(restore(session, backup, managers, key, parallel=console.parallel), finish=True)
         document = read_final_status(session)
     console.show_status(document)
+
+
+def recover_control(session: Session, console: Console, prompts: Prompts) -> None:
+    """Restore a cloud's bucket and its control object. The object is last, so a new run continues an interrupted one."""
+    provider = session.provider
+    with session.locked(RECOVER, console.lock_timeout):
+        if isinstance(provider, HasBucket) and (uid := provider.find_lost_uid()):
+            console.say("asking all managers for their copy of the control object")
+            copy = find_copy(session.cluster, provider, uid)
+            if copy is None:
+                raise _no_copy_error(session, provider.advise_undelete())
+            if plan := _plan_bucket(session):
+                console.show_plan(plan, asks=True)
+            prompts.confirm(f"the control object will be restored as it was last changed, at {copy['updated_at']}")
+            console.start_progress()
+            console.follow(session.apply(plan, parallel=console.parallel), finish=True)
+            provider.put_control_back(copy)
+        document = session.status()
+    console.show_status(document)
+
+
+def _plan_bucket(session: Session) -> Plan:
+    with one_pass(session.provider):
+        plan = diff(session.cluster.name, session.provider.desired(), session.provider.existing())
+    return Plan(plan.cluster, tuple(change for change in plan.changes if change.resource.kind in BUCKET_KINDS))
+
+
+def _no_copy_error(session: Session, undelete: str) -> BootstrapError:
+    fix = (
+        f"restore {session.cluster.name}/control/cluster.json if you have a copy of the bucket; otherwise, "
+        "create a cluster with another name, and move your data there while the services still run"
+    )
+    if undelete:
+        fix = f"restore its last version with `{undelete}`, then run `bootstrap up {session.cluster.file}`"
+    what = "no manager has a copy of the control object"
+    return BootstrapError(what, where=session.cluster.name, fix=fix, code="control_lost")
 
 
 def recover_quorum(

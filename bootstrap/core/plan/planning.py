@@ -28,6 +28,7 @@ from bootstrap.core.health.unapplied import (
     skipped_stacks,
     unapplied_notes,
 )
+from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.plan.engine_versions import outdated_engines
 from bootstrap.core.plan.features import PlanFacts, list_swarm_kinds, plan_features
 from bootstrap.core.plan.homes import with_homes
@@ -108,6 +109,7 @@ def _plan_with_resources(
     cluster: Cluster, provider: Provider, replacing: Replacement | None, say: Callable[[str], None]
 ) -> tuple[Plan, _Listed]:
     control = provider.control()
+    refuse_lost_control(cluster, provider)
     refuse_unfinished_run(cluster, control)
     with asked_early(provider, control) as early:
         listed = _list_resources(cluster, provider, control, replacing)

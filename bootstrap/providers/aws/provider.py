@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from bootstrap.agent.aws.fetch import agent_key
 from bootstrap.agent.protocol.control import Replacement
 from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError
@@ -18,6 +19,7 @@ from bootstrap.model.logs import Line, Logs, Query
 from bootstrap.model.naming import pool_group
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
+from bootstrap.providers.agent_files import missing_agents
 from bootstrap.providers.aws import background, doctor, logs
 from bootstrap.providers.aws.balancer_policy import balancer_policy
 from bootstrap.providers.aws.context import AwsContext, node_target, settings_of
@@ -41,7 +43,13 @@ from bootstrap.providers.aws.network import existing_network, wanted_network
 from bootstrap.providers.aws.network.load_balancer import existing_balancer, find_balancer, wanted_balancer
 from bootstrap.providers.aws.policies import Scope, policies
 from bootstrap.providers.aws.roles import existing_roles, wanted_roles
-from bootstrap.providers.aws.state.bucket import existing_bucket, wanted_bucket, wanted_control
+from bootstrap.providers.aws.state.bucket import (
+    advise_undelete,
+    existing_bucket,
+    find_namesakes,
+    wanted_bucket,
+    wanted_control,
+)
 from bootstrap.providers.aws.state.secrets import existing_keys, existing_parameters, wanted_keys, wanted_parameters
 from bootstrap.providers.aws.state.store import S3Bucket, S3Lock, cluster_bucket, lock_file
 from bootstrap.providers.background import Setback, Target
@@ -50,6 +58,7 @@ from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, w
 from bootstrap.providers.disks import purged_disks, with_former_disks
 from bootstrap.providers.entry import balanced_pool, entry_machines
 from bootstrap.providers.images import BootImage, PoolImages, is_family
+from bootstrap.providers.namesakes import Namesake
 from bootstrap.providers.object_store import existing_control
 from bootstrap.remote.runner import Runner
 from bootstrap.userdata import NodeTarget
@@ -115,7 +124,18 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
             self._warn(check_limits(self.cluster, self.api))
         surplus = fleet.additional_manager(self._hosts_to_delete(context) if replacing else (), replacing)
         balancer = wanted_balancer(self._placed, context, base)
-        return [*base, *balancer, *templates, *groups, *surplus, *snapshots.wanted_schedules(self.cluster, context)]
+        agents = missing_agents(
+            self.cluster, self._bucket, existing_templates(context), agent_key, self.update_template
+        )
+        return [
+            *base,
+            *agents,
+            *balancer,
+            *templates,
+            *groups,
+            *surplus,
+            *snapshots.wanted_schedules(self.cluster, context),
+        ]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's tags. The different kinds of resources are listed in parallel."""
@@ -123,6 +143,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         listings: tuple[Callable[[], Iterable[Resource]], ...] = (
             lambda: self._hosts_to_delete(context),  # first, since the list of instances takes longest
             lambda: existing_groups(context, self.control),
+            lambda: self._lost_control(purge=purge),
             lambda: existing_network(context),
             lambda: existing_prerequisites(self.cluster, context, purge=purge),
             lambda: existing_templates(context),
@@ -222,6 +243,12 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def present_image(self, pool: Pool) -> str:
         image = pool.image or ""
         return Catalogue(self.api).image(image, pool.machines).id if is_family(image) else image
+
+    def advise_undelete(self) -> str:
+        return advise_undelete(self._bucket, self.cluster.name)
+
+    def _find_namesakes(self) -> Sequence[Namesake]:
+        return find_namesakes(self.api, self.cluster.name)
 
     def _mark(self, instance: Instance, word: str) -> None:
         instances.set_leaving(self._context, instance.id, word)

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any
 
+from bootstrap.agent.gcp.fetch import agent_key
 from bootstrap.agent.protocol.control import NO_CONTROL, RECOVERING, Replacement
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.errors import BootstrapError
@@ -18,6 +19,7 @@ from bootstrap.model.finding import Finding
 from bootstrap.model.logs import Line, Query
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers import fleet
+from bootstrap.providers.agent_files import missing_agents
 from bootstrap.providers.background import Setback, Target
 from bootstrap.providers.base import Instance, Refusal
 from bootstrap.providers.cloud import CloudProvider, list_in_parallel, with_dependencies
@@ -52,6 +54,7 @@ from bootstrap.providers.gcp.runner import SshAccess
 from bootstrap.providers.gcp.state.bucket import (
     existing_access,
     existing_bucket,
+    find_namesakes,
     wanted_access,
     wanted_bucket,
     wanted_control,
@@ -59,6 +62,7 @@ from bootstrap.providers.gcp.state.bucket import (
 from bootstrap.providers.gcp.state.secrets import existing_secrets, wanted_secrets
 from bootstrap.providers.gcp.state.store import GcsBucket, GcsLock, bucket_of, lock_file
 from bootstrap.providers.images import BootImage, PoolImages
+from bootstrap.providers.namesakes import Namesake
 from bootstrap.providers.object_store import existing_control
 from bootstrap.userdata import NodeTarget
 
@@ -136,7 +140,10 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             *disk_groups.wanted_disk_groups(self.cluster, context),
             *snapshots.wanted_schedules(self.cluster, context),
         )
-        return [*base, *wanted_balancer(self.cluster, context), *templates, *wanted, *storing, *surplus]
+        agents = missing_agents(
+            self.cluster, self._bucket, existing_templates(context), agent_key, self.update_template
+        )
+        return [*base, *agents, *wanted_balancer(self.cluster, context), *templates, *wanted, *storing, *surplus]
 
     def existing(self, *, purge: bool = False) -> Sequence[Resource]:
         """Everything with this cluster's marks. The different kinds of resources are listed in parallel."""
@@ -145,6 +152,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             lambda: self._hosts_to_delete(context),  # first, since the list of instances takes longest
             lambda: existing_bucket(context, self._bucket, purge=purge),
             lambda: existing_control(self.cluster.name, context.uid, self._bucket, purge=purge),
+            lambda: self._lost_control(purge=purge),
             lambda: existing_network(context),
             lambda: existing_accounts(self.cluster, context),
             lambda: existing_rules(self.cluster, context),
@@ -313,6 +321,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         for pool in changed("machine", "disk", "image"):
             offers.refuse_boot_disk(self.api, self.cluster, pool)
         refuse_backends(self.cluster, context, {*new, *(pools.keys() - there.keys())})  # `new` has no pools with data
+
+    def _find_namesakes(self) -> Sequence[Namesake]:
+        return find_namesakes(self.api, self.cluster.name)
 
     def _mark(self, instance: Instance, word: str) -> None:
         context = self._context

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from bootstrap.agent.aws import fetch
 from bootstrap.agent.context import open_store
-from bootstrap.agent.store import StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.files import read_json
+from bootstrap.agent.protocol.control import parse_control
+from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable
+from bootstrap.agent.store.copying import CopyingStore
 from bootstrap.agent.store.objects import ObjectStore
 from tests.agent.aws.wire import CLUSTER, Premises, Wire
 from tests.agent.store.contract import StoreContract
@@ -85,3 +89,19 @@ class TestNodeStore(StoreContract):
     def store(self, wire: Wire) -> Store:
         keys = dict.fromkeys(("worker", "manager"), self.premises.key)
         return open_store({"kind": "aws", "cluster": CLUSTER, "region": REGION, "keys": keys})
+
+
+def test_a_manager_keeps_the_last_control_object_that_it_has_seen(tmp_path: Path) -> None:
+    bucket = MemoryDoors()
+    path = str(tmp_path / "control.json")
+    store = CopyingStore(bucket, CLUSTER, path)
+    control = parse_control({"uid": "u", "phase": "FORMED", "epoch": 1})
+    generation = store.swap(control, NO_GENERATION)
+    assert parse_control(read_json(path)) == control
+
+    CopyingStore(bucket, CLUSTER, f"{path}/unwritable").swap({**control, "epoch": 2}, generation)
+    store.read()
+    bucket.objects.clear()
+
+    assert store.read()[1] == NO_GENERATION
+    assert read_json(path)["epoch"] == 2

@@ -70,6 +70,15 @@ class Aws(Simulated):
     def exhaust_pool(self, group: str, machine: str) -> None:
         self.lab.break_with(Fault("barren", group, message=f"We currently do not have sufficient {machine} capacity."))
 
+    def delete_bucket(self) -> None:
+        s3 = self.lab.client("s3")
+        (bucket,) = (one["Name"] for one in s3.list_buckets()["Buckets"])
+        listed = s3.list_object_versions(Bucket=bucket)
+        for one in (*listed.get("Versions", ()), *listed.get("DeleteMarkers", ())):
+            s3.delete_object(Bucket=bucket, Key=one["Key"], VersionId=one["VersionId"])
+        s3.delete_bucket_tagging(Bucket=bucket)  # unlike S3, moto gives them to the next bucket of this name
+        s3.delete_bucket(Bucket=bucket)
+
     def heal(self) -> None:
         self.lab.heal()
 

@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from bootstrap.lab.records import HostRecord
 from tests.e2e.clouds.simulated import LATE, Simulated
@@ -76,6 +77,12 @@ class Gcp(Simulated):
 
     def exhaust_pool(self, group: str, machine: str) -> None:
         self.lab.break_with(Fault("sold-out", machine))
+
+    def delete_bucket(self) -> None:
+        (bucket,) = (f"storage/v1/b/{one['name']}" for one in self.lab.get(f"storage/v1/b?project={PROJECT}")["items"])
+        for one in self.lab.get(f"{bucket}/o").get("items", ()):
+            self.lab.ask("DELETE", f"{bucket}/o/{quote(one['name'], safe='')}")
+        self.lab.ask("DELETE", bucket)
 
     def heal(self) -> None:
         self.lab.heal()

@@ -111,6 +111,10 @@ class Simulated(ABC):
         """Let no machine start in a zone, given by its short name."""
 
     @abstractmethod
+    def delete_bucket(self) -> None:
+        """Empty and delete the only bucket. It fails if a manager writes to it meanwhile."""
+
+    @abstractmethod
     def heal(self) -> None:
         """End all disturbances."""
 

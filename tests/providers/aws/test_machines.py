@@ -100,7 +100,7 @@ def test_a_plan_reads_each_source_once(region: Region) -> None:
 
     assert many == few
     assert [call for call, times in few.items() if times > 1] == []
-    assert sum(few.values()) == 43
+    assert sum(few.values()) == 44
     lists = [call for call in region.cloud.calls if call.name == "ec2:DescribeInstances"]
     assert lists[-1].parameters["MaxResults"] == 1000, "a list of many machines has one page"
 

@@ -89,7 +89,7 @@ class LabRegion:
         body = None if given is None else json.dumps(given).encode()
         request = Request(f"http://127.0.0.1:{self._port}/{path}", body, method=method)
         with urlopen(request, timeout=self.patience) as answer:
-            return json.load(answer)
+            return json.loads(answer.read() or "null")
 
     def calls(self, first: int = 0) -> list[dict[str, Any]]:
         """The calls to the cloud's APIs from that number on, as the region's `Desk` describes them."""

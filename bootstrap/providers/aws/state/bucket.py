@@ -8,20 +8,29 @@ that `down` keeps must be readable after the cluster's keys are deleted.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+import shlex
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.protocol.control import DEFAULT_TIMERS, Control, Replacement
 from bootstrap.clouds import or_none
+from bootstrap.clouds.aws import Aws
 from bootstrap.clouds.reads import read_all
-from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import FieldChange, Resource
-from bootstrap.providers.aws.context import CLUSTER, UID, AwsContext, name_taken
+from bootstrap.providers.aws.context import CLUSTER, STORE, UID, AwsContext, name_taken, tags_of
 from bootstrap.providers.aws.policies import Document, compare_policies, deny, digest, document, partition
-from bootstrap.providers.aws.state.store import S3Bucket, cluster_bucket, create_bucket, delete_if_unused, is_busy
+from bootstrap.providers.aws.state.store import (
+    S3Bucket,
+    bucket_name,
+    cluster_bucket,
+    create_bucket,
+    delete_if_unused,
+    is_busy,
+)
 from bootstrap.providers.control import wanted_fields
+from bootstrap.providers.namesakes import Namesake, refuse_new_cluster
 from bootstrap.providers.object_store import ObjectControl, has_backups, read_control
 
 ENCRYPTION = "AES256"
@@ -97,7 +106,8 @@ class Bucket(Resource):
         if tags.get(CLUSTER) == self.context.cluster:
             return tags.get(UID) == self.context.uid or self._cluster() is None
         others = (item["Key"] for item in self.s3.call("list_objects_v2", MaxKeys=9).get("Contents") or ())
-        return not tags and all(key.startswith(f"{self.context.cluster}/lock/") for key in others)
+        # Running managers write to a deleted bucket as soon as the lock has created it again.
+        return not tags and all(key.startswith(f"{self.context.cluster}/") for key in others)
 
 
 def existing_bucket(context: AwsContext, s3: S3Bucket, *, purge: bool = False) -> list[Bucket]:
@@ -182,26 +192,41 @@ def wanted_control(cluster: Cluster, context: AwsContext, replacing: Replacement
         **wanted_fields(cluster, replacing),
         uid=context.uid,
         bucket=cluster_bucket(context.aws, cluster),
-        refuse_machines=lambda: _refuse_machines(context),
+        refuse_machines=lambda: _refuse_machines(context, bucket_name(context.aws, cluster)),
     )
 
 
-def _refuse_machines(context: AwsContext) -> None:
+def _refuse_machines(context: AwsContext, bucket: str) -> None:
     """BootstrapError if machines with the cluster's name exist. Waits for machines that are shutting down."""
-    if _has_machines(context, *LIVE_STATES):
-        raise BootstrapError(
-            "the cluster has machines but no control object",
-            where=context.cluster,
-            fix="check that `aws.bucket` is right; if it is, terminate the instances tagged "
-            f"{CLUSTER}={context.cluster}, then run `bootstrap up`",
-            code="E113",
-        )
+    refuse_new_cluster(context.cluster, find_namesakes(context.aws, context.cluster), bucket)
     context.wait_for(
-        "the end of previous machines", lambda: not _has_machines(context, "shutting-down"), SHUTDOWN_TIMEOUT
+        "the end of previous machines",
+        lambda: not find_namesakes(context.aws, context.cluster, ["shutting-down"]),
+        SHUTDOWN_TIMEOUT,
     )
 
 
-def _has_machines(context: AwsContext, *states: str) -> bool:
-    wanted = {f"tag:{CLUSTER}": [context.cluster], "instance-state-name": list(states)}
+def find_namesakes(aws: Aws, cluster: str, states: Sequence[str] = LIVE_STATES) -> list[Namesake]:
+    wanted = {f"tag:{CLUSTER}": [cluster], "instance-state-name": list(states)}
     filters = [{"Name": name, "Values": values} for name, values in wanted.items()]
-    return bool(context.aws.list_all("ec2", "describe_instances", "Reservations", Filters=filters))
+    reservations = aws.list_all("ec2", "describe_instances", "Reservations", Filters=filters)
+    tagged = ((raw, tags_of(raw)) for reservation in reservations for raw in reservation["Instances"])
+    return [
+        Namesake(raw["InstanceId"], raw["Placement"]["AvailabilityZone"], tags.get(UID, ""), tags.get(STORE, ""))
+        for raw, tags in tagged
+    ]
+
+
+def advise_undelete(s3: S3Bucket, cluster: str) -> str:
+    """The command that removes the control object's delete marker; "" if its last version is gone.
+
+    While versioning is suspended, a marker has the ID `null` and replaces the last version, so it may hide an old one.
+    """
+    key = f"{cluster}/control/cluster.json"
+    listed = or_none(lambda: s3.call("list_object_versions", Prefix=key)) or {}
+    marker = next((raw["VersionId"] for raw in listed.get("DeleteMarkers") or () if raw["IsLatest"]), "null")
+    if marker == "null" or not listed.get("Versions"):
+        return ""
+    profile = ["--profile", s3.aws.profile] if s3.aws.profile else []
+    options = ["--region", s3.aws.region, *profile, "--bucket", s3.name, "--key", key, f"--version-id={marker}"]
+    return shlex.join(["aws", "s3api", "delete-object", *options])

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any, ClassVar
 
 from bootstrap.agent.protocol.control import DEFAULT_TIMERS, Replacement
+from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import short_hash
@@ -41,7 +42,9 @@ from bootstrap.providers.gcp.state.store import (
     describe_user_bucket,
     labels_of,
 )
+from bootstrap.providers.namesakes import Namesake, refuse_new_cluster
 from bootstrap.providers.object_store import ObjectControl, read_control
+from bootstrap.userdata.script import agent_settings
 
 RETENTION_DAYS = 30  # days for the audit trail
 
@@ -206,7 +209,9 @@ def wanted_control(
         registry_fallback=_needs_fallback(cluster, bucket) or None,
         uid=context.uid,
         bucket=bucket,
-        refuse_machines=lambda: _refuse_machines(context),
+        refuse_machines=lambda: refuse_new_cluster(
+            cluster.name, find_namesakes(context.gcp, cluster.name), bucket.name
+        ),
     )
 
 
@@ -222,15 +227,16 @@ def _needs_fallback(cluster: Cluster, bucket: GcsBucket) -> bool:
     return current is not None and ("registry_account" not in current or bool(current["registry_fallback"]))
 
 
-def _refuse_machines(context: GcpContext) -> None:
-    """BootstrapError if instances with the cluster's name exist, in any state and region."""
-    wanted = {"filter": f'labels.{CLUSTER}="{context.cluster}"', "fields": "items/*/instances(name,zone),nextPageToken"}
-    machines = context.gcp.list_all("aggregated/instances", **wanted)
-    if names := sorted(machine["name"] for machine in machines):
-        zones = ", ".join(sorted({last_part(machine["zone"]) for machine in machines}))
-        fix = (
-            f"check that `gcp.region` and `gcp.bucket` are right; if they are, delete {', '.join(names[:5])} "
-            "with their groups, then run `bootstrap up`"
-        )
-        what = f"the cluster has machines but no control object; they are in {zones}"
-        raise BootstrapError(what, where=context.cluster, fix=fix, code="E113")
+def find_namesakes(gcp: Gcp, cluster: str) -> list[Namesake]:
+    """The instances with the cluster's name, in any state and region."""
+    fields = "items/*/instances(name,zone,labels,metadata),nextPageToken"
+    machines = gcp.list_all("aggregated/instances", filter=f'labels.{CLUSTER}="{cluster}"', fields=fields)
+    return [
+        Namesake(raw["name"], last_part(raw["zone"]), raw["labels"].get(UID, ""), _read_bucket(raw)) for raw in machines
+    ]
+
+
+def _read_bucket(machine: Mapping[str, Any]) -> str:
+    items = (machine.get("metadata") or {}).get("items") or ()
+    script = next((item.get("value", "") for item in items if item["key"] == "startup-script"), "")
+    return str((agent_settings(script).get("store") or {}).get("bucket", ""))

@@ -1,0 +1,48 @@
+"""A cluster on a cloud whose control object was deleted: detect the loss, and find the managers' copy."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from bootstrap.agent.guard import majority
+from bootstrap.agent.health.swarm import advise_lost_control
+from bootstrap.agent.protocol.control import Control, parse_control
+from bootstrap.agent.protocol.names import CONTROL_COPY_FILE
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.providers.base import HasBucket, Instance, Provider
+from bootstrap.providers.namesakes import WITHOUT_CONTROL
+from bootstrap.remote.background import ask_all
+from bootstrap.swarm.view import managers
+
+
+def is_control_lost(provider: Provider) -> bool:
+    return isinstance(provider, HasBucket) and provider.find_lost_uid() is not None
+
+
+def refuse_lost_control(cluster: Cluster, provider: Provider) -> None:
+    if is_control_lost(provider):
+        raise BootstrapError(WITHOUT_CONTROL, where=cluster.name, fix=advise_lost_control(cluster.file), code="E113")
+
+
+def find_copy(cluster: Cluster, provider: Provider, uid: str) -> Control | None:
+    """The newest copy that a manager has. BootstrapError unless most managers respond, since a single copy can be old."""
+    answers = ask_all(partial(_read_copy, provider), managers(provider.instances()))
+    errors = [answer for answer in answers if isinstance(answer, BootstrapError)]
+    copies = [answer for answer in answers if not isinstance(answer, BootstrapError) and answer["uid"] == uid]
+    if errors and (not copies or len(answers) - len(errors) < majority(len(answers))):
+        what = f"cannot read the managers' copies of the control object: {'; '.join(map(str, errors))}"
+        fix = errors[0].fix or "run the same command again when these managers respond"
+        raise BootstrapError(what, where=cluster.name, fix=fix, code=errors[0].code)
+    return max(copies, key=lambda copy: (copy["epoch"], copy["updated_at"]), default=None)
+
+
+def _read_copy(provider: Provider, manager: Instance) -> Control | BootstrapError:
+    """Its phase is ABSENT if the manager has none."""
+    try:
+        return parse_control(json.loads(provider.runner(manager).run(["cat", CONTROL_COPY_FILE]).stdout))
+    except ValueError:
+        return parse_control(None)
+    except BootstrapError as error:
+        return error

@@ -1,0 +1,79 @@
+"""The agents that templates name and the bucket has lost. Without its agent, a new machine cannot join."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import ClassVar, Protocol
+
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Resource
+from bootstrap.providers.control import translate_store_errors
+from bootstrap.providers.fleet import template_name
+from bootstrap.providers.object_store import Bucket, upload_agent
+
+_DIGEST = re.compile(r"^carried_hash\(\) \{\s+echo '?([0-9a-f]{64})", re.MULTILINE)
+_EMBEDDED = "END_OF_AGENT"  # in the boot scripts of earlier releases that contain their agent
+
+
+class Template(Protocol):
+    """An existing template of either cloud."""
+
+    @property
+    def key(self) -> str: ...
+    @property
+    def pool(self) -> str: ...
+    @property
+    def script(self) -> str: ...
+
+
+@dataclass(frozen=True)
+class AgentFile(Resource):
+    """The agent of a pool's new machines. It is only listed while it is missing."""
+
+    kind: ClassVar[str] = "agent-file"
+
+    pool: str
+    restore: Callable[[], None] = field(compare=False, repr=False, kw_only=True)
+
+    def create(self) -> None:
+        self.restore()
+
+    def delete(self) -> None:
+        """Never called: it is deleted with the cluster's folder."""
+        raise AssertionError(self.name)
+
+
+def missing_agents(
+    cluster: Cluster,
+    bucket: Bucket,
+    templates: Iterable[Template],
+    key_of: Callable[[str, str], str],
+    update_template: Callable[[str], None],
+) -> list[AgentFile]:
+    """`key_of` is explained at `upload_agent`. A template whose agent is of another version gets the present one."""
+
+    def is_stored(key: str) -> bool:
+        with translate_store_errors(cluster.name, "the agent"):
+            return key in bucket.keys(f"{key.rpartition('/')[0]}/")
+
+    def restore(pool: str, key: str) -> None:
+        upload_agent(bucket, cluster.name, key_of)
+        if not is_stored(key):
+            update_template(pool)
+
+    pools = {pool.name for pool in cluster.groups}
+    return [
+        AgentFile(
+            template_name(cluster.name, template.pool),
+            template.pool,
+            restore=partial(restore, template.pool, key),
+            depends=(template.key, f"bucket/{bucket.name}"),
+        )
+        for template in templates
+        if template.pool in pools and _EMBEDDED not in template.script
+        for key in (key_of(cluster.name, digest) for digest in _DIGEST.findall(template.script)[:1])
+        if not is_stored(key)
+    ]
