@@ -91,9 +91,13 @@ def check_setbacks(facts: InventoryFacts, provider: Provider) -> FeatureHealth |
     if not facts.control or not isinstance(provider, ReportsBackground):
         return None
     try:
-        return FeatureHealth(map(_as_problem, provider.setbacks()))
+        setbacks = provider.setbacks()
     except BootstrapError as error:
         return FeatureHealth(notes=[_unseen("the state of snapshots and scaling", error)])
+    return FeatureHealth(
+        [_as_problem(setback) for setback in setbacks if setback.work != "hook"],
+        [Note("foreign_hook", None, setback.what, setback.fix) for setback in setbacks if setback.work == "hook"],
+    )
 
 
 def _as_problem(setback: Setback) -> Problem:

@@ -1,4 +1,4 @@
-"""What AWS does in the background, read back: the health of targets, suspended scaling, and snapshots."""
+"""What AWS does in the background, read back: the health of targets, suspended scaling, foreign hooks, and snapshots."""
 
 from __future__ import annotations
 
@@ -7,8 +7,10 @@ from typing import Any
 
 from bootstrap.agent.aws.snapshots import describe_snapshots
 from bootstrap.clouds.aws import AwsError
+from bootstrap.clouds.reads import read_all
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.aws.context import AwsContext, call_or_empty
+from bootstrap.providers.aws.machines.group_settings import OWN_HOOKS, find_hooks
 from bootstrap.providers.aws.machines.instances import find_machines
 from bootstrap.providers.aws.machines.scaling_groups import find_groups, pool_of
 from bootstrap.providers.aws.machines.snapshots import find_policy, find_snapshots
@@ -26,6 +28,9 @@ _ARRIVING = {"State": "initial", "Description": "its Auto Scaling group has not 
 _UNREGISTERED = {"State": "unhealthy", "Description": "it is not registered; `bootstrap replace` starts one that is"}
 _PROCESSES = {  # of Auto Scaling, and what does not happen while they are suspended
     "Launch": "starts no machines",
+    "Terminate": "terminates no machines",
+    "HealthCheck": "detects no failed machines",
+    "ReplaceUnhealthy": "replaces no failed machines",
     "AlarmNotification": "does not follow the CPU usage",
     "AddToLoadBalancer": "adds no machines to load balancers",
 }
@@ -79,6 +84,19 @@ def find_suspensions(context: AwsContext) -> Iterator[Setback]:
             options = f"--region {context.aws.region} --auto-scaling-group-name {name} --scaling-processes"
             fix = f"aws autoscaling resume-processes {options} {' '.join(process['ProcessName'] for process in suspended)}"
             yield Setback("scaling", pool_of(context.cluster, name), f"group {name} {effect}: {why}", fix)
+
+
+def find_foreign_hooks(context: AwsContext) -> Iterator[Setback]:
+    """Other tools of the account may need their hooks, so `up` keeps them."""
+    groups = [group["AutoScalingGroupName"] for group in find_groups(context)]
+    for group, hooks in zip(groups, read_all(lambda name: find_hooks(context, name), groups), strict=True):
+        for name in sorted(hooks.keys() - OWN_HOOKS.keys()):
+            what = (
+                f"group {group} has the lifecycle hook {name}, which can delay or prevent the replacement of machines"
+            )
+            options = f"--region {context.aws.region} --auto-scaling-group-name {group} --lifecycle-hook-name {name}"
+            fix = f"if you do not need it, run `aws autoscaling delete-lifecycle-hook {options}`"
+            yield Setback("hook", pool_of(context.cluster, group), what, fix)
 
 
 def find_failed_snapshots(

@@ -241,7 +241,8 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         return list(find_targets(self.cluster, self._context)) if balanced else []
 
     def setbacks(self) -> Sequence[Setback]:
-        problems, pools = list[Setback](), self.cluster.pools
+        problems = list(setbacks.check_foreign_autoscalers(self._context))
+        pools = self.cluster.pools
         if any(pool.data and pool.data.snapshots for pool in pools):
             problems += setbacks.check_snapshots(self.cluster, self._context)
         if any(pool.data for pool in pools):

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -193,9 +194,12 @@ def test_a_warning_beside_a_stockout_needs_no_person(prod: Project) -> None:
 
 
 def test_a_cluster_without_these_features_causes_no_call(project: Project) -> None:
-    provider, before = project.open(gcp_cluster("plain")), len(project.gcp.calls)
+    provider = project.open(gcp_cluster("plain"))
+    with provider.one_pass(), patch.object(type(provider), "_context", provider._context):
+        provider.sizes()  # each status lists the groups
+        before = len(project.gcp.calls)
 
-    assert (provider.targets(), provider.setbacks(), len(project.gcp.calls)) == ([], [], before)
+        assert (provider.targets(), provider.setbacks(), len(project.gcp.calls)) == ([], [], before)
 
 
 @pytest.fixture

@@ -17,6 +17,14 @@ from bootstrap.model.naming import disk_group, manager_group, pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import BUSY, CLUSTER, DISK, SUBNETS, UID, AwsContext, find_names, is_owned, tags_of
+from bootstrap.providers.aws.machines.group_settings import (
+    HEALTH_CHECK,
+    HEALTH_GRACE_PERIOD,
+    LATEST,
+    find_hooks,
+    find_manual_changes,
+    find_template_ids,
+)
 from bootstrap.providers.aws.machines.refusals import PERMANENT_ERRORS
 from bootstrap.providers.aws.machines.reserve import (
     WAITING,
@@ -77,6 +85,9 @@ class ScalingGroup(Resource):
     departure: int = HOOK_TIMEOUT  # seconds that it waits for the leader before it terminates a machine
     reserve: int = 0  # number of stopped machines that it starts first
     arrival: int = 0  # seconds that it waits for a new worker, before it rebalances or registers it as a target
+    manual: Mapping[str, Any] = field(
+        default_factory=dict, metadata={"by_key": True}, kw_only=True
+    )  # see group_settings
     context: AwsContext = field(compare=False, repr=False, kw_only=True)
     disk: str = field(default="", compare=False, repr=False, kw_only=True)  # name of its machine's data disk
     desired: int = field(default=0, compare=False, repr=False, kw_only=True)  # initial size
@@ -147,9 +158,10 @@ class ScalingGroup(Resource):
         sized = self.disk or (self.managers and self.maximum > old.maximum)
         grows = {"DesiredCapacity": self.maximum} if sized else {}
         self._save("update_auto_scaling_group", grows, is_mixed=bool(old.machines))
-        if old.departure != self.departure:
+        if old.departure != self.departure or old.manual:
             self._call("put_lifecycle_hook", **departure_hook(self.departure))
-        if self.arrival and old.arrival != self.arrival:  # before a new reserve, so that it applies to all machines
+        # Before a new reserve, so that the hook applies to all machines.
+        if self.arrival and (old.arrival != self.arrival or old.manual):
             self._call("put_lifecycle_hook", **arrival_hook(self.arrival))
         self._set_target_groups(old.target_groups)
         self._set_cpu_target(old.cpu, only_adds=old.only_adds)
@@ -246,7 +258,7 @@ class ScalingGroup(Resource):
     def _settings(self) -> dict[str, Any]:
         """Arguments for both creating and updating the group."""
         limits = (0, MAX_MANAGERS) if self.managers else (0 if self.disk else self.minimum, self.maximum)
-        template = {"LaunchTemplateName": self.template, "Version": "$Latest"}
+        template = {"LaunchTemplateName": self.template, "Version": LATEST}
         launch: dict[str, Any] = {"LaunchTemplate": template}
         if self.distribution:
             overrides = [{"InstanceType": kind} for kind in self.machines]
@@ -258,8 +270,8 @@ class ScalingGroup(Resource):
             "MinSize": limits[0],
             "MaxSize": limits[1],
             "VPCZoneIdentifier": ",".join(subnet_ids(self.context, self.subnets)),
-            "HealthCheckType": "EC2",  # a load balancer's check could terminate all managers at once
-            "HealthCheckGracePeriod": 300,
+            "HealthCheckType": HEALTH_CHECK,
+            "HealthCheckGracePeriod": HEALTH_GRACE_PERIOD,
             "NewInstancesProtectedFromScaleIn": self.managers,
             "CapacityRebalance": bool(self.spot),
             **launch,
@@ -358,27 +370,24 @@ def existing_groups(context: AwsContext, control: Callable[[], Control | None]) 
     if not (groups := find_groups(context)):
         return
     subnets = find_names(context, SUBNETS)
-    targets, *hooks = call_all(
+    templates, targets, *all_hooks = call_all(
+        lambda: find_template_ids(context),
         lambda: _cpu_targets(context),
-        *(partial(_hook_timeouts, context, group["AutoScalingGroupName"]) for group in groups),
+        *(partial(find_hooks, context, group["AutoScalingGroupName"]) for group in groups),
     )
-    for group, timeouts in zip(groups, hooks, strict=True):
+    for group, hooks in zip(groups, all_hooks, strict=True):
         ids = group.get("VPCZoneIdentifier", "").split(",")
         cpu, only_adds = targets.get(group["AutoScalingGroupName"], (None, False))
+        existing = _existing_group(context, group, control)
         yield replace(
-            _existing_group(context, group, control),
+            existing,
             subnets=tuple(sorted(subnets.get(id_, id_) for id_ in ids)),
             cpu=cpu,
             only_adds=only_adds,
-            departure=timeouts.get(DRAIN_HOOK, 0),
-            arrival=timeouts.get(ARRIVAL_HOOK, 0),
+            departure=hooks.get(DRAIN_HOOK, {}).get("HeartbeatTimeout", 0),
+            arrival=hooks.get(ARRIVAL_HOOK, {}).get("HeartbeatTimeout", 0),
+            manual=find_manual_changes(group, hooks, templates.get(existing.template, ""), managers=existing.managers),
         )
-
-
-def _hook_timeouts(context: AwsContext, group: str) -> dict[str, int]:
-    """The seconds that each of the group's lifecycle hooks waits, by its name."""
-    hooks = context.aws.call("autoscaling", "describe_lifecycle_hooks", AutoScalingGroupName=group)["LifecycleHooks"]
-    return {str(hook["LifecycleHookName"]): int(hook["HeartbeatTimeout"]) for hook in hooks}
 
 
 def _cpu_targets(context: AwsContext) -> dict[str, tuple[int, bool]]:
@@ -398,7 +407,8 @@ def _existing_group(
     managers, disk = pool == MANAGERS, disk_of(context.cluster, name)
     limits = (group["DesiredCapacity"],) * 2 if managers or disk else (group["MinSize"], group["MaxSize"])
     mixed = group.get("MixedInstancesPolicy") or {}
-    machines = tuple(entry["InstanceType"] for entry in (mixed.get("LaunchTemplate") or {}).get("Overrides") or ())
+    overrides = (mixed.get("LaunchTemplate") or {}).get("Overrides") or ()
+    machines = tuple(entry.get("InstanceType", "by attributes") for entry in overrides)
     return ScalingGroup(
         name,
         pool,

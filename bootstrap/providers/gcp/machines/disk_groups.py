@@ -20,6 +20,7 @@ from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.machines import offers
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
 from bootstrap.providers.gcp.machines.disks import GcpDisk, find_current, find_disks, plain_disks
+from bootstrap.providers.gcp.machines.group_settings import find_manual_changes, revert_manual_changes
 from bootstrap.providers.gcp.machines.groups import SHUTDOWN_TIMEOUT, Group, InstanceGroup, find_groups
 from bootstrap.providers.gcp.machines.members import LEAVING, change_members, list_members
 from bootstrap.providers.gcp.machines.snapshots import pass_schedule
@@ -67,6 +68,8 @@ class DiskGroup(InstanceGroup):
 
     def update(self, old: Self) -> None:
         """Restore its one machine, and update its disk and its backends. A running machine keeps its disk."""
+        if old.manual:
+            revert_manual_changes(self.context, self._path, self.pool, self.disk)
         self._add_machine()
         set_backends(self.context, self._scope, self.name, self.backends, old.backends)
 
@@ -165,6 +168,7 @@ def _existing(context: GcpContext, group: Group, control: Callable[[], Control |
         group.name, group.pool, (group.zone,), group.size, group.size,
         backends=tuple(sorted(backends_by_group(context).get(group.name, ()))),
         disk=group.disk if disks and _has_disk(context, group.path, disks[-1]) else "",
+        manual=find_manual_changes(context, group.raw, group.pool, group.disk),
         keys=tuple(disk_key(disk.disk.id) for disk in disks),
         context=context, template=template_name(context.cluster, group.pool), control=control,
     )  # fmt: skip

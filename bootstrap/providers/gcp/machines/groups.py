@@ -13,17 +13,22 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.agent.gcp.metadata import is_in_reserve
 from bootstrap.agent.protocol.control import DESTROYED, Control
-from bootstrap.agent.protocol.names import DISK_MARK
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
-from bootstrap.model.naming import fit, manager_group, pool_group
+from bootstrap.model.naming import disk_group, fit, manager_group, pool_group
 from bootstrap.model.resource import Resource
 from bootstrap.providers.fleet import reserve_of, template_name
 from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.identity import tag_key
 from bootstrap.providers.gcp.machines.backends import backends_by_group, set_backends
 from bootstrap.providers.gcp.machines.fallback import NO_OTHER_ZONE, NO_ZERO, describe, has_note, try_in_order
+from bootstrap.providers.gcp.machines.group_settings import (
+    ON_REQUEST,
+    find_manual_changes,
+    revert_manual_changes,
+    switch_template,
+)
 from bootstrap.providers.gcp.machines.images import retry_failed
 from bootstrap.providers.gcp.machines.members import change_members, list_members, list_starting
 from bootstrap.providers.gcp.machines.redistribution import autoscaler_mode, end_redistribution, set_autoscaler_mode
@@ -79,6 +84,9 @@ class InstanceGroup(Resource):
     reserve: int = 0  # number of stopped machines that it starts first
     preparation: int = 0  # seconds after which it stops a new machine for the reserve
     any_zone: bool = False  # whether it repairs a machine in another zone if its own has no capacity
+    manual: Mapping[str, Any] = field(
+        default_factory=dict, metadata={"by_key": True}, kw_only=True
+    )  # see group_settings
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
     desired: int = field(default=0, compare=False, repr=False, kw_only=True)  # initial size
     template: str = field(default="", compare=False, repr=False, kw_only=True)
@@ -147,6 +155,8 @@ class InstanceGroup(Resource):
 
     def update(self, old: Self) -> None:
         """Update its policies, autoscaler and backends. Adds managers only; `Host` removes them one by one."""
+        if old.manual:
+            revert_manual_changes(self.context, self._path, self.pool)
         if not self.managers:
             end_redistribution(self.context, self._path)
         if self.fixed or self.leader:  # Google refuses the policy and the size as long as an autoscaler is on
@@ -225,7 +235,7 @@ class InstanceGroup(Resource):
 
         No group redistributes its machines across zones, since it would delete machines for that.
         """
-        update = {"type": "OPPORTUNISTIC", "minimalAction": "REPLACE"}
+        update = {"type": ON_REQUEST, "minimalAction": "REPLACE"}
         if not self.zonal:
             update["instanceRedistributionType"] = "NONE"
         return {"updatePolicy": update, **_repair_policy(any_zone=None)}
@@ -381,6 +391,9 @@ def _existing(context: GcpContext, group: Group, scaler: Mapping[str, Any] | Non
     target = round(100 * ((policy.get("cpuUtilization") or {}).get("utilizationTarget") or 0))
     is_used = target != NO_GROWTH_TARGET if leader else policy.get("mode") == "ON"
     reserve, preparation = read_reserve(group.raw)
+    manual = find_manual_changes(context, group.raw, group.pool, "")
+    if (mode := policy.get("mode", "OFF")) != "OFF" and (leader or mode != "ON"):  # else `cpu` shows the mode
+        manual["autoscaler"] = mode
     return InstanceGroup(
         group.name,
         group.pool,
@@ -392,6 +405,7 @@ def _existing(context: GcpContext, group: Group, scaler: Mapping[str, Any] | Non
         reserve=reserve,
         preparation=preparation,
         any_zone=_changes_zones(group.raw) or has_note(group.raw, NO_OTHER_ZONE),
+        manual=manual,
         context=context,
         template=template_name(context.cluster, group.pool),
     )
@@ -435,7 +449,8 @@ def zones_by_pool(groups: Sequence[Group], cluster: Cluster) -> dict[str, tuple[
 def _group(context: GcpContext, raw: Mapping[str, Any]) -> Group:
     name, zone = str(raw["name"]), last_part(str(raw.get("zone") or ""))
     pool = MANAGERS if zone else name.removeprefix(pool_group(context.cluster, ""))
-    disk = (((raw.get("allInstancesConfig") or {}).get("properties") or {}).get("labels") or {}).get(DISK_MARK, "")
+    prefix = disk_group(context.cluster, "")  # the label with the disk's name can be changed in the console
+    disk = name.removeprefix(prefix) if name.startswith(prefix) else ""
     path = f"{f'zones/{zone}' if zone else context.region}/instanceGroupManagers/{name}"
     return Group(name, disk.rpartition("-")[0] or pool, zone[-1:], int(raw.get("targetSize") or 0), path, raw, disk)
 
@@ -445,8 +460,7 @@ def set_template(context: GcpContext, pool: Pool, template: str) -> None:
     for group in find_groups(context):
         if group.pool != pool.name:
             continue
-        if last_part(str(group.raw.get("instanceTemplate"))) != last_part(template):
-            context.gcp.change(group.path, "set_instance_template", {"instanceTemplate": template})
+        switch_template(context, group.path, group.raw, template)
         if reserve_of(pool):  # else the group is about to delete them
             replace_outdated(context, group.raw, template)
         retry_failed(context, group.path, template)

@@ -9,7 +9,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.naming import pool_group
 from bootstrap.providers.background import Setback, find_snapshot_setbacks
 from bootstrap.providers.fleet import find_fix
-from bootstrap.providers.gcp.context import GcpContext
+from bootstrap.providers.gcp.context import GcpContext, last_part
 from bootstrap.providers.gcp.machines.disks import find_disks
 from bootstrap.providers.gcp.machines.groups import find_groups
 from bootstrap.providers.gcp.machines.instances import find_failure
@@ -64,3 +64,17 @@ def check_autoscalers(cluster: Cluster, context: GcpContext) -> Iterator[Setback
             delete = f"delete the autoscaler {scaler['name']} in the Google Cloud console, then run `bootstrap up {cluster.file}`"
             fix = next((_SCALING[note["type"]] for note in details if note.get("type") in _SCALING), delete)
             yield Setback("scaling", pool, f"the autoscaler of pool {pool} does not work: {why}", fix)
+
+
+def check_foreign_autoscalers(context: GcpContext) -> Iterator[Setback]:
+    """The groups with an autoscaler that `up` has not created. It can delete managers, and prevents resizing."""
+    for group in find_groups(context):
+        if not (url := (group.raw.get("status") or {}).get("autoscaler")):
+            continue
+        if group.zone or all(
+            raw["name"] != last_part(url) for raw in context.find_all(f"{context.region}/autoscalers")
+        ):
+            place = f"--zone {last_part(group.raw['zone'])}" if group.zone else f"--region {context.gcp.region}"
+            stop = f"gcloud compute instance-groups managed stop-autoscaling {group.name}"
+            what = f"group {group.name} has the autoscaler {last_part(url)}, which bootstrap did not create"
+            yield Setback("scaling", group.pool, what, f"{stop} {place} --project {context.gcp.project}")

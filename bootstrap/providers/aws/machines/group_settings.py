@@ -1,0 +1,55 @@
+"""The settings of a group that the inventory has no key for, and that a person can change in the AWS console."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DRAIN_HOOK
+from bootstrap.providers.aws.context import AwsContext
+from bootstrap.providers.aws.machines.reserve import lifecycle_hook
+
+LATEST = "$Latest"
+HEALTH_CHECK = "EC2"  # a load balancer's check could terminate all managers at once
+HEALTH_GRACE_PERIOD = 300  # seconds
+OWN_HOOKS = {DRAIN_HOOK: "TERMINATING", ARRIVAL_HOOK: "LAUNCHING"}
+Hooks = Mapping[str, Mapping[str, Any]]  # by name
+
+
+def find_hooks(context: AwsContext, group: str) -> Hooks:
+    hooks = context.aws.call("autoscaling", "describe_lifecycle_hooks", AutoScalingGroupName=group)["LifecycleHooks"]
+    return {str(hook["LifecycleHookName"]): hook for hook in hooks}
+
+
+def find_template_ids(context: AwsContext) -> dict[str, str]:
+    """By name. A group keeps the ID of a deleted template, even if a new one has the same name."""
+    listed = context.aws.list_all("ec2", "describe_launch_templates", "LaunchTemplates", Filters=context.tag_filters())
+    return {raw["LaunchTemplateName"]: raw["LaunchTemplateId"] for raw in listed}
+
+
+def find_manual_changes(group: Mapping[str, Any], hooks: Hooks, template_id: str, *, managers: bool) -> dict[str, Any]:
+    """The present value of each setting that differs from that of a new group."""
+    compared = {
+        "template": (_name_other_templates(group, template_id), ""),
+        "health_check": (group["HealthCheckType"], HEALTH_CHECK),
+        "health_grace_period": (group.get("HealthCheckGracePeriod", 0), HEALTH_GRACE_PERIOD),
+        "scale_in_protection": (bool(group.get("NewInstancesProtectedFromScaleIn")), managers),
+    }
+    for name in OWN_HOOKS.keys() & hooks.keys():
+        wanted = lifecycle_hook(name, OWN_HOOKS[name], 0)
+        compared[f"{name}.event"] = (hooks[name]["LifecycleTransition"], wanted["LifecycleTransition"])
+        compared[f"{name}.result"] = (hooks[name]["DefaultResult"], wanted["DefaultResult"])
+    return {name: present for name, (present, usual) in compared.items() if present != usual}
+
+
+def _name_other_templates(group: Mapping[str, Any], template_id: str) -> str:
+    """What the group starts machines from, except for the latest version of its own template."""
+    mixed = (group.get("MixedInstancesPolicy") or {}).get("LaunchTemplate")
+    parts = (mixed, *mixed.get("Overrides", ())) if mixed else ()
+    templates = [part.get("LaunchTemplateSpecification") for part in parts] or [group.get("LaunchTemplate")]
+    others = (
+        f"{raw.get('LaunchTemplateName')}, version {raw.get('Version', '$Default')}"
+        for raw in templates
+        if raw and (raw.get("LaunchTemplateId"), raw.get("Version")) != (template_id, LATEST)
+    )
+    return "; ".join(others) if any(templates) else str(group.get("LaunchConfigurationName"))

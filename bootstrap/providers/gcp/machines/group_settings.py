@@ -1,0 +1,97 @@
+"""The settings of a group that the inventory has no key for, and that a person can change in the Google Cloud console."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from bootstrap.agent.protocol.names import DISK_MARK
+from bootstrap.model.naming import fit, short_hash
+from bootstrap.providers.fleet import template_name
+from bootstrap.providers.gcp.context import GcpContext, last_part
+
+ON_REQUEST = "OPPORTUNISTIC"  # with any other update policy, a new template replaces the running machines
+_POLICIES = {  # by the name in plans: the policy, its key, Google's default, and the wanted value
+    "update_policy": ("updatePolicy", "type", ON_REQUEST, ON_REQUEST),
+    "on_failure": ("instanceLifecyclePolicy", "defaultActionOnFailure", "REPAIR", "REPAIR"),
+    "update_on_repair": ("instanceLifecyclePolicy", "forceUpdateOnRepair", "NO", "YES"),
+}
+
+
+class _Change(NamedTuple):
+    """A setting with its present value, and the patch that reverts it. In a patch, None deletes a key."""
+
+    name: str
+    value: str
+    patch: Mapping[str, Any]
+
+
+def find_manual_changes(context: GcpContext, group: Mapping[str, Any], pool: str, disk: str) -> dict[str, str]:
+    """The present value of each setting that differs from that of a new group. `disk` names its data disk, or is ""."""
+    return {change.name: change.value for change in _find_changes(context, group, pool, disk)}
+
+
+def revert_manual_changes(context: GcpContext, path: str, pool: str, disk: str = "") -> None:
+    for change in list(_find_changes(context, context.gcp.get(path), pool, disk)):
+        context.gcp.patch(path, change.patch)
+
+
+def switch_template(context: GcpContext, path: str, group: Mapping[str, Any], template: str) -> None:
+    """Let the group create all new machines from this template, and keep its running ones."""
+    used = _list_templates(group)
+    if used == [last_part(template)]:
+        return
+    if len(used) > 1 or group["updatePolicy"].get("type", ON_REQUEST) != ON_REQUEST:
+        context.gcp.patch(path, _only_template(template))
+    else:
+        context.gcp.change(path, "set_instance_template", {"instanceTemplate": template})
+
+
+def _find_changes(context: GcpContext, group: Mapping[str, Any], pool: str, disk: str) -> Iterator[_Change]:
+    """The update policy is first, so that the other patches replace no machine."""
+    for name, (policy, key, default, wanted) in _POLICIES.items():
+        if (value := (group.get(policy) or {}).get(key, default)) != wanted:
+            yield _Change(name, value, {policy: {key: wanted}})
+    for healing in group.get("autoHealingPolicies") or ():
+        if healing.get("healthCheck"):  # gcloud also clears it with one empty policy
+            yield _Change("health_check", last_part(healing["healthCheck"]), {"autoHealingPolicies": [{}]})
+    if selections := (group.get("instanceFlexibilityPolicy") or {}).get("instanceSelections"):
+        patch = {"instanceFlexibilityPolicy": {"instanceSelections": dict.fromkeys(selections)}}
+        yield _Change("instance_selections", ", ".join(sorted(selections)), patch)
+    yield from _find_overrides(group, {DISK_MARK: disk} if disk else {})
+    yield from _find_other_templates(context, group, pool)
+
+
+def _find_overrides(group: Mapping[str, Any], marks: Mapping[str, str]) -> Iterator[_Change]:
+    """Only the keys are shown, since metadata can contain secrets."""
+    properties = (group.get("allInstancesConfig") or {}).get("properties") or {}
+    for part in ("labels", "metadata"):
+        present = properties.get(part) or {}
+        if keys := sorted(key for key in {*present, *marks} if present.get(key) != marks.get(key)):
+            patch = {"allInstancesConfig": {"properties": {part: {key: marks.get(key) for key in keys}}}}
+            yield _Change(part, ", ".join(keys), patch)
+
+
+def _find_other_templates(context: GcpContext, group: Mapping[str, Any], pool: str) -> Iterator[_Change]:
+    """The group gets the template that the pool's other groups have, or else the newest."""
+    used = _list_templates(group)
+    own = {raw["name"]: raw for raw in context.find_all("global/instanceTemplates") if _is_own(context, raw, pool)}
+    if own and (len(used) > 1 or used[0] not in own):
+        in_use = {name for raw in context.find_all("aggregated/instanceGroupManagers") for name in _list_templates(raw)}
+        best = max(own, key=lambda name: (name in in_use, own[name]["creationTimestamp"]))
+        yield _Change("template", ", ".join(used), _only_template(own[best]["selfLink"]))
+
+
+def _is_own(context: GcpContext, template: Mapping[str, Any], pool: str) -> bool:
+    """A copy from the console has the same description, so the name decides."""
+    base, _, suffix = str(template["name"]).rpartition("-")
+    return base == fit(template_name(context.cluster, pool), 54) and len(suffix) == len(short_hash(""))
+
+
+def _list_templates(group: Mapping[str, Any]) -> list[str]:
+    """`versions` overrides `instanceTemplate`, and has two entries during a canary update."""
+    return [last_part(str(version.get("instanceTemplate"))) for version in group.get("versions") or [group]]
+
+
+def _only_template(url: str) -> dict[str, Any]:
+    return {"instanceTemplate": url, "versions": [{"instanceTemplate": url}], "updatePolicy": {"type": ON_REQUEST}}

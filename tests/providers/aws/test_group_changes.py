@@ -1,0 +1,105 @@
+"""Changes of a group in the AWS console appear in the plan or the status. The tests share one cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DRAIN_HOOK
+from bootstrap.core.health.background import check_setbacks
+from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.planning import diff
+from bootstrap.providers.aws.machines.reserve import arrival_hook
+from bootstrap.providers.aws.provider import AwsProvider
+from tests.fakes.cluster import cluster, on_aws, pool
+from tests.providers.aws.conftest import empty_account
+from tests.simulators.aws.cloud import current
+
+UPDATE = "update_auto_scaling_group"
+OWN = {"LaunchTemplateName": "prod-pool-web", "Version": "$Latest"}
+OTHER = {**OWN, "LaunchTemplateName": "prod-managers"}
+OVERRIDE = {
+    "InstanceRequirements": {"VCpuCount": {"Min": 2}, "MemoryMiB": {"Min": 1024}},
+    "LaunchTemplateSpecification": OTHER,
+}
+MIXED = {"LaunchTemplate": {"LaunchTemplateSpecification": OWN, "Overrides": [OVERRIDE]}}
+HEALTH = {"HealthCheckType": "ELB", "HealthCheckGracePeriod": 86400, "NewInstancesProtectedFromScaleIn": True}
+CHANGES: dict[str, tuple[str, dict[str, Any], set[str]]] = {
+    "another template": (UPDATE, {"LaunchTemplate": OTHER}, {"manual.template"}),
+    "fixed version": (UPDATE, {"LaunchTemplate": {**OWN, "Version": "1"}}, {"manual.template"}),
+    "override": (UPDATE, {"MixedInstancesPolicy": MIXED}, {"machines", "manual.template"}),
+    "health": (UPDATE, HEALTH, {"manual.health_check", "manual.health_grace_period", "manual.scale_in_protection"}),
+    "deleted hook": ("delete_lifecycle_hook", {"LifecycleHookName": DRAIN_HOOK}, {"departure"}),
+    "hook's result": (
+        "put_lifecycle_hook",
+        {**arrival_hook(900), "DefaultResult": "ABANDON"},
+        {f"manual.{ARRIVAL_HOOK}.result"},
+    ),
+    "hook's event": (
+        "put_lifecycle_hook",
+        {**arrival_hook(600), "LifecycleHookName": DRAIN_HOOK},
+        {f"manual.{DRAIN_HOOK}.event"},
+    ),
+}
+
+
+@pytest.fixture(scope="module")
+def provider() -> Iterator[AwsProvider]:
+    with empty_account() as aws:
+        provider = AwsProvider(
+            on_aws(cluster(pool("web", 1), managers=1, zones=("a",)), egress="nat"), print, aws, current().sleep
+        )
+        up(provider)
+        yield provider
+
+
+def up(provider: AwsProvider) -> set[str]:
+    """The fields that it changes."""
+    with provider.one_pass():
+        plan = diff("prod", provider.desired(), provider.existing())
+    list(apply(plan))
+    return {field.name for change in plan.changes for field in change.fields}
+
+
+def change_group(provider: AwsProvider, operation: str, **params: Any) -> None:
+    provider.api.call("autoscaling", operation, AutoScalingGroupName="prod-pool-web", **params)
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_change_is_shown_and_reverted(provider: AwsProvider, name: str) -> None:
+    operation, params, fields = CHANGES[name]
+    change_group(provider, operation, **params)
+
+    assert up(provider) == fields
+    assert not up(provider)
+
+
+def test_a_group_gets_the_successor_of_its_deleted_template(provider: AwsProvider) -> None:
+    provider.api.call("ec2", "delete_launch_template", LaunchTemplateName="prod-pool-web")
+
+    assert "manual.template" in up(provider)
+    assert not up(provider)
+
+
+@pytest.mark.parametrize("process", ["Terminate", "HealthCheck", "ReplaceUnhealthy"])
+def test_a_suspended_process_is_a_problem(provider: AwsProvider, process: str) -> None:
+    change_group(provider, "suspend_processes", ScalingProcesses=[process])
+
+    (setback,) = provider.setbacks()
+    change_group(provider, "resume_processes", ScalingProcesses=setback.fix.split()[-1:])
+
+    assert (setback.work, provider.setbacks()) == ("scaling", [])
+
+
+def test_a_foreign_hook_is_kept_and_noted(provider: AwsProvider) -> None:
+    change_group(provider, "put_lifecycle_hook", **{**arrival_hook(60), "LifecycleHookName": "scan"})
+
+    assert not up(provider)
+    health = check_setbacks(Mock(), provider)
+    change_group(provider, "delete_lifecycle_hook", LifecycleHookName="scan")
+
+    assert health is not None
+    assert (list(health.problems), [note.code for note in health.notes]) == ([], ["foreign_hook"])
