@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import time
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Callable, NamedTuple
 
 from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
@@ -138,6 +138,11 @@ class Metadata:
     def welcome(self, machine: Machine) -> None:
         """End the wait of the group `awaited_by`. Raises MetadataUnavailable."""
 
+    def longest_wait(self, machine: Machine) -> float:
+        """The seconds after which the group terminates the machine, although it is asked to wait."""
+        del machine
+        return float("inf")
+
     def keep(self, machine: Machine) -> None:
         """Ask the group that will terminate the machine to wait. Raises MetadataUnavailable."""
 
@@ -179,10 +184,23 @@ class Metadata:
         del pool, since
         return 0
 
+    def list_exposed(self, pool: str) -> list[str]:
+        """The instances that `withdraw` could cost, unless they are shielded. Raises MetadataUnavailable."""
+        del pool
+        return []
+
+    def shield(self, pool: str, instances: Sequence[str]) -> None:
+        """Keep the group from choosing these instances when it shrinks. Raises MetadataUnavailable."""
+
+    def unshield(self, pool: str, instances: Sequence[str]) -> bool:
+        """Undo `shield`. False while the group has yet to terminate another instance. Raises MetadataUnavailable."""
+        del pool, instances
+        return True
+
     def withdraw(self, pool: str, least: int) -> int | None:
         """Cancel the requests for machines that do not exist, down to the size `least`. Raises MetadataUnavailable.
 
-        Returns the pool's new size, or None if it stays. No machine that has joined is terminated.
+        Returns the pool's new size, or None if it stays.
         """
         del pool, least
         return None

@@ -27,11 +27,11 @@ def refuse_lost_control(cluster: Cluster, provider: Provider) -> None:
 
 
 def find_copy(cluster: Cluster, provider: Provider, uid: str) -> Control | None:
-    """The newest copy that a manager has. BootstrapError unless most managers respond, since a single copy can be old."""
+    """The newest copy that a manager has. BootstrapError unless all respond or most have one, since a single copy can be old."""
     answers = ask_all(partial(_read_copy, provider), managers(provider.instances()))
     errors = [answer for answer in answers if isinstance(answer, BootstrapError)]
     copies = [answer for answer in answers if not isinstance(answer, BootstrapError) and answer["uid"] == uid]
-    if errors and (not copies or len(answers) - len(errors) < majority(len(answers))):
+    if errors and len(copies) < majority(len(answers)):
         what = f"cannot read the managers' copies of the control object: {'; '.join(map(str, errors))}"
         fix = errors[0].fix or "run the same command again when these managers respond"
         raise BootstrapError(what, where=cluster.name, fix=fix, code=errors[0].code)

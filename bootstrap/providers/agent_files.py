@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -13,6 +14,7 @@ from bootstrap.model.resource import Resource
 from bootstrap.providers.control import translate_store_errors
 from bootstrap.providers.fleet import template_name
 from bootstrap.providers.object_store import Bucket, upload_agent
+from bootstrap.userdata.agent_zip import agent_zipapp
 
 _DIGEST = re.compile(r"^carried_hash\(\) \{\s+echo '?([0-9a-f]{64})", re.MULTILINE)
 _EMBEDDED = "END_OF_AGENT"  # in the boot scripts of earlier releases that contain their agent
@@ -36,6 +38,7 @@ class AgentFile(Resource):
     kind: ClassVar[str] = "agent-file"
 
     pool: str
+    is_present: bool = field(compare=False, repr=False, kw_only=True)  # else restoring it changes the template
     restore: Callable[[], None] = field(compare=False, repr=False, kw_only=True)
 
     def create(self) -> None:
@@ -69,6 +72,7 @@ def missing_agents(
         AgentFile(
             template_name(cluster.name, template.pool),
             template.pool,
+            is_present=key == key_of(cluster.name, hashlib.sha256(agent_zipapp()).hexdigest()),
             restore=partial(restore, template.pool, key),
             depends=(template.key, f"bucket/{bucket.name}"),
         )

@@ -162,7 +162,7 @@ def test_commands_name_recover_which_restores_the_bucket(account: Account, loss:
     )
     assert {refusal(call).fix for call in (session.plan_up, session.ask, *others)} == {problem["fix"]}
 
-    account.recover(stored_form(before), {}, None)
+    account.recover(stored_form(before), stored_form(before), None)
 
     assert account.provider.control() == before
     assert not account.plan()
@@ -173,7 +173,7 @@ def test_only_the_newest_copy_of_this_cluster_is_restored(account: Account) -> N
     old = {**before, "updated_at": "2001-01-01T00:00:00Z"}
     account.empty_bucket()
 
-    assert refusal(lambda: account.recover(old, None, None)).code == "unreachable"
+    assert refusal(lambda: account.recover(old, {}, None)).code == "unreachable"
     assert "`" not in refusal(lambda: account.recover({}, {}, {})).fix
     assert account.provider.control() is None
     account.recover({**before, "uid": "other", "epoch": 9}, before, old)
@@ -203,6 +203,9 @@ def test_up_restores_a_deleted_agent(account: Account, is_older: bool) -> None:
         scripts = {pool: re.sub("[0-9a-f]{64}", "a" * 64, text) for pool, text in provider.scripts().items()}
         with patch.object(CloudProvider, "scripts", return_value=scripts):
             provider.update_template("managers")
+        copy = stored_form(provider.control())
+        account.empty_bucket()
+        assert refusal(lambda: account.recover(copy, copy, copy)).code == "not_applied"
     account.provider._bucket.delete_all("", but=(CONTROL,))
 
     plan = account.plan()

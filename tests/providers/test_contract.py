@@ -33,6 +33,7 @@ from tests.fakes.cluster import REGION, cluster, on_aws, on_gcp, pool
 from tests.fakes.provider import FakeProvider, World
 from tests.providers.machine import Machine
 from tests.samples import sampled
+from tests.simulators.aws.ec2 import publish_images
 from tests.simulators.aws.overlay import Cloud, Fault, install
 from tests.simulators.aws.reserve import arrive_all
 from tests.simulators.aws.saved import once
@@ -57,6 +58,7 @@ class Subject:
     clock: Any = None  # of a cloud
     arrive: Callable[[], None] = lambda: None  # tells the groups that their new machines have joined
     delay_targets: Callable[[float], None] = lambda _seconds: None  # until a load balancer uses a new machine
+    publish: Callable[..., None] = lambda *_, **__: None  # gives each family a new image
 
 
 def fake() -> Subject:
@@ -102,7 +104,7 @@ def aws(cloud: Cloud, clock: FakeClock) -> Subject:
 
     kinds = frozenset({"host", "auto-scaling-group", "launch-template", "vpc", "bucket", "control"})
     slow = lambda seconds: cloud.faults.add(Fault("slow-targets", seconds=seconds))  # noqa: E731
-    return Subject(open_it, fail, kinds, age, once, clock, arrive_all, slow)
+    return Subject(open_it, fail, kinds, age, once, clock, arrive_all, slow, publish=publish_images)
 
 
 def gcp(project: FakeGcp) -> Subject:
@@ -131,7 +133,7 @@ def gcp(project: FakeGcp) -> Subject:
     kinds = frozenset({"host", "instance-group", "instance-template", "vpc-network", "bucket", "control"})
     slow = lambda seconds: project.fault("late-health", seconds=seconds)  # noqa: E731
     clock = SimpleNamespace(now=project.clock.time, sleep=project.clock.sleep)
-    return Subject(open_it, fail, kinds, clock=clock, delay_targets=slow)
+    return Subject(open_it, fail, kinds, clock=clock, delay_targets=slow, publish=project.catalog.publish)
 
 
 @pytest.fixture(

@@ -7,7 +7,7 @@ import glob
 import json
 import os
 import re
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.files import read_file
@@ -193,6 +193,18 @@ class AwsMetadata(Metadata):
     def count_refused(self, pool: str, since: float) -> int:
         with translated(MetadataUnavailable, f"pool {pool}"):
             return shortages.count_refused(self._aws, self._group(pool), since)
+
+    def list_exposed(self, pool: str) -> list[str]:
+        with translated(MetadataUnavailable, f"pool {pool}"):
+            return [key for key, on in shortages.read_size(self._aws, self._group(pool)).protected.items() if not on]
+
+    def shield(self, pool: str, instances: Sequence[str]) -> None:
+        with translated(MetadataUnavailable, f"pool {pool}"):
+            shortages.set_protection(self._aws, self._group(pool), instances, on=True)
+
+    def unshield(self, pool: str, instances: Sequence[str]) -> bool:
+        with translated(MetadataUnavailable, f"pool {pool}"):
+            return shortages.end_protection(self._aws, self._group(pool), instances)
 
     def withdraw(self, pool: str, least: int) -> int | None:
         with translated(MetadataUnavailable, f"pool {pool}"):

@@ -203,6 +203,7 @@ def _describe_node(node: nodes.Node) -> NodeReport:
         **facts,
         "daemon": node.daemon,
         "emptying": node.emptying,
+        "leaving": node.leaving,
         "described_as": node.claim if is_foreign(node) else None,
         "agents": nodes.agent_versions(node),
         "joined_at": f"{node.created[:19]}Z" if node.created else None,

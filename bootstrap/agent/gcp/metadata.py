@@ -47,11 +47,12 @@ _STATES = {  # Google's names -> ours
     "SUSPENDING": "stopped", "SUSPENDED": "stopped", "TERMINATED": "stopped", "STOPPED": "stopped",
 }  # fmt: skip
 _STARTING = ("CREATING", "RECREATING", "STARTING")  # actions of a group
+_SHUTDOWN_MARGIN = 60.0  # seconds of a graceful shutdown in which the leader notices it
 _OFF = ("SUSPENDED", "TERMINATED", "STOPPED")
 # Without this, each machine is listed with its boot script.
 _FIELDS = (
     "items/*/instances(id,name,zone,status,creationTimestamp,lastStartTimestamp,labels,"
-    "networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source)),"
+    "networkInterfaces(networkIP,aliasIpRanges),disks(deviceName,source),scheduling),"
     "items/*/warning/code,unreachables,nextPageToken"
 )
 
@@ -82,6 +83,7 @@ class GcpMetadata(Metadata):
         self._store, self._bucket = store, bucket
         self._me: Machine | None = None
         self._starts: dict[str, str] = {}
+        self._shutdowns: dict[str, float] = {}  # by instance, the seconds for which Google waits
 
     def identity(self) -> Machine:
         """See Metadata. A recreated instance has the name of the old one, and can have its number too.
@@ -127,6 +129,7 @@ class GcpMetadata(Metadata):
         self._starts = {
             key: items[key].get("lastStartTimestamp") or items[key].get("creationTimestamp", "") for key in listed
         }
+        self._shutdowns = {key: _read_shutdown_time(items[key]) for key in listed}
         return self._missing_machines.fill(listed, known)
 
     def starts(self) -> Mapping[str, str]:
@@ -204,6 +207,10 @@ class GcpMetadata(Metadata):
             and run(["iptables", "-w", "-I", *METADATA_DROP_RULE]).returncode
         ):
             raise MetadataUnavailable("containers can use this machine's service account", where="iptables")
+
+    def longest_wait(self, machine: Machine) -> float:
+        """See Metadata. A machine keeps the time of its template, even if `timeouts.drain` is raised later."""
+        return self._shutdowns.get(machine.instance, float("inf")) - _SHUTDOWN_MARGIN
 
     def finish(self) -> None:
         """See Metadata. Ends the time that Google gives this machine to shut down."""
@@ -370,6 +377,11 @@ def is_in_reserve(managed: Mapping[str, Any]) -> bool:
     """Whether a group keeps this machine for later, or deletes it from its reserve. `managed` is Google's description."""
     target, off = managed.get("targetStatus"), managed.get("instanceStatus") in _OFF
     return target in ("STOPPED", "SUSPENDED") or (off and target == "DELETED")
+
+
+def _read_shutdown_time(item: Mapping[str, Any]) -> float:
+    graceful = (item.get("scheduling") or {}).get("gracefulShutdown") or {}
+    return float((graceful.get("maxDuration") or {}).get("seconds") or "inf")
 
 
 def mark_of(cluster: str, uid: str) -> str:

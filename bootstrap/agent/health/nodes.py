@@ -277,6 +277,8 @@ def availability(facts: Facts) -> Iterator[Problem]:
         machine = facts.machine(node["instance"])
         if _unrecognised(facts, node) or (machine is not None and machine.state == "terminating"):
             continue
+        if (report := facts.report_of(node)) and report["leaving"]:
+            continue
         who, fix, passing = facts.by_leader("sets it within seconds", _upkeep_left(facts, node))
         if (known := _applied(facts, pool, "availability")) != pool.availability:
             who, fix, passing = f"the leader uses the value of the last `up`, which is {known}", facts.up, DURING_RUN

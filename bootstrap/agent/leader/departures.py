@@ -90,7 +90,7 @@ class Departures:
     ) -> Iterator[Callable[[], object]]:
         """The actions of this round. `watch` is None while the leader is new: then it begins no departure, and removes no node."""
         departing, end = self.current(machines), self._context.clock.now() + ROUND_TIMEOUT
-        drain = partial(self._drain, _Successors(self._context, all_nodes, machines))
+        drain = partial(self._drain, control, _Successors(self._context, all_nodes, machines))
         held = {node.id for machine in departing for node in _nodes_of(machine, all_nodes) if not node.reclaimed}
         yield from (partial(drain, node) for node in all_nodes if node.leaving and node.id not in held)
         for machine in sorted(departing, key=lambda machine: self._times[machine.instance].handled):
@@ -127,14 +127,15 @@ class Departures:
         if node.leaving or node.state == "down":
             return
         clock = self._context.clock
-        left = self._times[machine.instance].since + time_to_drain(control, machine.pool) - clock.now()
+        timeout = min(time_to_drain(control, machine.pool), self._context.metadata.longest_wait(machine))
+        left = self._times[machine.instance].since + timeout - clock.now()
         label = {DEADLINE: f"{clock.wall() + left:.0f}"}
         nodes.change(
             self._context.engine, node.id, lambda spec: spec.update(Labels={**(spec.get("Labels") or {}), **label})
         )
         drain(node._replace(labels={**node.labels, **label}))
 
-    def _drain(self, successors: _Successors, node: Node) -> None:
+    def _drain(self, control: Control, successors: _Successors, node: Node) -> None:
         """Move the tasks off a leaving node for as long as its deadline allows, then drain it."""
         if node.availability == "drain":
             return
@@ -143,9 +144,9 @@ class Departures:
             "the cloud reclaims this spot machine" if node.reclaimed else "its group is about to terminate the machine"
         )
         left = _OLD_SPOT_TIMEOUT if node.deadline is None else node.deadline - clock.wall()
-        if node.state == "down" or self._placement.empty(
-            node, left, reason, has_successor=successors.is_expected(node)
-        ):
+        timeout = left if node.reclaimed else max(left, time_to_drain(control, node.labels.get(LABEL_POOL, "")))
+        empty = partial(self._placement.empty, node, timeout, reason, elapsed=timeout - left)
+        if node.state == "down" or empty(has_successor=successors.is_expected(node)):
             log(f"drain {node.hostname}: {reason}")
             nodes.set_availability(self._context.engine, node.id, "drain")
             if times := self._times.get(node.instance or ""):

@@ -11,8 +11,8 @@ time for that.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, NamedTuple
 
 from bootstrap.agent.checkpoint import reach
 from bootstrap.agent.context import Context
@@ -42,14 +42,25 @@ _RETRY_INTERVAL = 30.0  # seconds until the leader repeats a move that has faile
 _RECHECK_INTERVAL = 5.0  # seconds until a service that lacks tasks is looked at again
 
 
-def measure_reserve(timeout: float, stop_times: Iterable[float]) -> float:
-    """The seconds at the end of `timeout` that are kept for the drain. A grace period that cannot fit gets half of the time."""
-    needed = (seconds if seconds <= timeout else timeout / 2 for seconds in stop_times)
-    return max([min(_STOP_SECONDS, timeout / 4), *needed])
+class Schedule(NamedTuple):
+    """In seconds before the deadline: when tasks stop waiting for a successor, and when the moves give way to the drain."""
+
+    waiting: float
+    moving: float
+
+
+def plan_schedule(timeout: float, longest_stop: float, node: Node) -> Schedule:
+    """The drain gets the time for the longest stop, but one long grace period does not cancel the moves of other services."""
+    share = 3 / 4 if node.leaving else 1 / 2
+    # A spot worker stops its tasks by itself in the end, and many programs exit without saving at a second signal.
+    least = SPOT_DRAIN_TIME if node.reclaimed else min(_STOP_SECONDS, timeout / 4)
+    moving = max(least, min(longest_stop, share * timeout))
+    waiting = moving + min(_MOVE_SECONDS, (timeout - moving) / 3)
+    return Schedule(max(waiting, longest_stop) if node.reclaimed or longest_stop <= timeout else waiting, moving)
 
 
 class Emptying:
-    """The moves off one node, within `timeout` seconds. With `restart`, the node returns in a moment.
+    """The moves off one node, within `timeout` seconds, of which some have `elapsed`. With `restart`, the node returns in a moment.
 
     `reason` is for the audit trail. If a working service fails elsewhere, that is in `failed`; with `retries`, its move is
     repeated instead. `interrupted` has the other services that stay unexpectedly. Both have the reasons by name.
@@ -64,11 +75,12 @@ class Emptying:
         *,
         restart: bool = False,
         retries: bool = False,
+        elapsed: float = 0.0,
     ) -> None:
         self._context, self._id, self._reason, self._restart, self._retries = context, node_id, reason, restart, retries
         now = context.clock.now()
         self._timeout = timeout
-        self.deadline = now + timeout
+        self.deadline = now + timeout - elapsed
         self._end = math.inf  # of the moves; the first step sets it
         self._keep_until = now
         self._patience = now + min(_UPDATE_TIMEOUT, timeout / 2)
@@ -116,10 +128,9 @@ class Emptying:
 
     def _set_times(self, node: Node) -> None:
         stop_times = [] if self._restart else list_stop_times(read_node_tasks(self._context.engine, self._id))
-        # A spot worker stops its tasks by itself in the end, and many programs exit without saving at a second signal.
-        reserve = max(measure_reserve(self._timeout, stop_times), SPOT_DRAIN_TIME if node.reclaimed else 0.0)
-        self._end = self.deadline - reserve
-        self._keep_until = self._end - min(_MOVE_SECONDS, (self._timeout - reserve) / 3)
+        schedule = plan_schedule(self._timeout, max(stop_times, default=0.0), node)
+        self._end = self.deadline - schedule.moving
+        self._keep_until = self.deadline - schedule.waiting
 
     def _keep(self, node: Node, has_successor: bool) -> None:
         """Choose the services that wait. After the join, a global one still waits for its task on the successor."""

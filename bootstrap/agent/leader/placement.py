@@ -73,15 +73,17 @@ class Placement:
                 log(f"{node.hostname} returns to service: the run that moved its tasks has ended")
                 nodes.change(self._context.engine, node.id, nodes.end_emptying, version=node.version)
 
-    def empty(self, node: Node, timeout: float, reason: str, *, has_successor: bool = False) -> bool:
+    def empty(
+        self, node: Node, timeout: float, reason: str, *, elapsed: float = 0.0, has_successor: bool = False
+    ) -> bool:
         """Continue to move the tasks off a node. Returns whether it may be drained now.
 
         The earliest end counts, since the cloud can reclaim a spot machine for which its group is waiting.
         """
         now = self._context.clock.now()
         emptying = self._emptying[node.id][0] if node.id in self._emptying else None
-        if emptying is None or now + timeout < emptying.deadline - _DEADLINE_TOLERANCE:
-            emptying = Emptying(self._context, node.id, timeout, reason, retries=True)
+        if emptying is None or now + timeout - elapsed < emptying.deadline - _DEADLINE_TOLERANCE:
+            emptying = Emptying(self._context, node.id, timeout, reason, retries=True, elapsed=elapsed)
         self._emptying[node.id] = emptying, now
         if emptying.step(self._moving, has_successor=has_successor):
             self._drains.pop(node.id, None)

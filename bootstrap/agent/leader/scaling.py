@@ -29,7 +29,7 @@ from bootstrap.agent.swarm.services import list_services
 
 from . import capacity, duties, workload
 from .capacity import Pool
-from .shortages import Shortages
+from .shortages import Shortages, add_kept_tasks
 from .unjoined import MAX_ROUND_GAP, Unjoined
 from .workload import State
 
@@ -101,6 +101,7 @@ class Scaling:
         ]
         view = Round(control, own_id, machines, _find_candidates(pools, all_nodes, machines), settled)
         able = [pool for pool in pools if duties.wanted_availability(control, pool.name, "") == "active"]
+        add_kept_tasks(state, able, all_nodes)
         growth = capacity.grow(state, able)
         self._record_stuck(growth.stuck, own_id)
         growing = [pool for pool in pools if pool.name in growth.sizes]
@@ -181,12 +182,11 @@ class Scaling:
             self._waits[name] = min(MAX_IDLE_TIME, 2 * wait) if early else idle
 
     def _withdraw(self, view: Round, pool: Pool) -> bool:
-        """Cancel the request for machines that are no longer needed. A pool with data takes no risk of shrinking."""
+        """Cancel the request for machines that are no longer needed."""
         least = max(view.control["pools"][pool.name]["scale"]["min"], pool.load)
-        own = [key for key, machine in view.machines.items() if machine.pool == pool.name]
-        if pool.size <= least or list_kept_machines(view.control, own) or not self._may_remove(view):
+        if not self._may_remove(view):
             return False
-        size = self._shortages.withdraw(pool.name, least)
+        size = self._shortages.withdraw(pool, least, view.machines, view.own_id)
         if size is not None:
             self._decide(pool, size, "it got no machine, and its waiting tasks run in another pool", view.own_id)
         return size is not None

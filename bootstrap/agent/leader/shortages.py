@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Attempts, Unavailable
+from bootstrap.agent.protocol.control import Control, Shield
 from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.store import control as rules
+from bootstrap.agent.swarm.nodes import Node
 
 from .capacity import Pool, list_waiting_for
 from .workload import State
 
+_SHIELD_TIME = 120.0  # seconds in which a launch that has begun appears in its group
 _ROUND_SECONDS = 30.0  # by which a request can be older than the round that first counts it
 
 
@@ -31,13 +35,20 @@ class Shortages:
             self._attempts.log_error("a pool that gets no machine is only detected after `timeouts.boot`", error)
             return 0
 
-    def withdraw(self, pool: str, least: int) -> int | None:
+    def withdraw(self, pool: Pool, least: int, listed: Container[str], own_id: str) -> int | None:
         """See Metadata. A failure does not keep other pools from shrinking, and the next round tries again."""
+        metadata = self._context.metadata
+        size = None
         try:
-            return self._context.metadata.withdraw(pool, least)
+            if pool.size > least and metadata.count_unmet(pool.name, listed):
+                _shield(self._context, pool.name, own_id)
+                if (size := metadata.withdraw(pool.name, least)) is None:
+                    return None
         except Unavailable as error:
             self._attempts.log_error("cannot withdraw the request for machines", error)
             return None
+        del self._waited[pool.name]  # a later request is not for these tasks
+        return size
 
     def find_relieved(self, state: State, pools: Iterable[Pool]) -> Iterator[Pool]:
         """The starved pools whose waiting tasks have all found a node, and now run in another pool."""
@@ -55,3 +66,35 @@ def _list_elsewhere(state: State, pool: str) -> set[str]:
     """The IDs of the services that have tasks outside the pool."""
     others = (node for node, room in state.rooms.items() if room.facts.get(f"node.labels.{LABEL_POOL}") != pool)
     return {need.service for node in others for need in state.movable.get(node, ())}
+
+
+def add_kept_tasks(state: State, pools: Iterable[Pool], all_nodes: Iterable[Node]) -> None:
+    """Count the tasks as waiting that a leaving node keeps for a successor which its pool does not get."""
+    starved = {pool.name for pool in pools if pool.starved}
+    for node in (node for node in all_nodes if node.leaving and node.labels.get(LABEL_POOL) in starved):
+        for need, count in state.movable.get(node.id, {}).items():
+            if need.service in state.names:
+                state.waiting[need] = state.waiting.get(need, 0) + count
+
+
+def _shield(context: Context, pool: str, own_id: str) -> None:
+    """The record comes first, so that any leader ends the protection."""
+    earlier = context.store.read()[0]["shielded"].get(pool)
+    exposed = context.metadata.list_exposed(pool)
+    if instances := sorted({*exposed, *(earlier["instances"] if earlier else ())}):
+        _record(context, pool, {"instances": instances, "until": round(context.clock.wall() + _SHIELD_TIME)}, own_id)
+        context.metadata.shield(pool, exposed)
+
+
+def end_shields(context: Context, control: Control, own_id: str) -> None:
+    for pool, shield in control["shielded"].items():
+        if context.clock.wall() >= shield["until"] and context.metadata.unshield(pool, shield["instances"]):
+            _record(context, pool, None, own_id)
+
+
+def _record(context: Context, pool: str, shield: Shield | None, own_id: str) -> None:
+    def edit(stored: Control) -> Control:
+        shields = {**stored["shielded"], pool: shield}
+        return {**stored, "shielded": {name: own for name, own in shields.items() if own}}
+
+    rules.swap(context.store, edit, own_id)

@@ -188,6 +188,7 @@ class Upkeep:
         if settled:  # after a change of the leader, nodes look worse than they are
             yield partial(self._repair_managers, control, all_nodes, own_id, watch, machines)
             yield partial(self._remove_orphans, control, all_nodes, own_id, watch, machines)
+        yield partial(self._end_shields, control, own_id)
         yield partial(self._scale, control, all_nodes, own_id, machines, settled)
         yield from self._departures.actions(control, all_nodes, own_id, watch if settled else None, machines)
         if settled:
@@ -234,6 +235,12 @@ class Upkeep:
             from bootstrap.agent.https.secrets import update_copy
 
             update_copy(self._context.engine, next(self._turns))
+
+    def _end_shields(self, control: Control, own_id: str) -> None:
+        if control["shielded"]:
+            from .shortages import end_shields
+
+            end_shields(self._context, control, own_id)
 
     def _scale(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> None:
         if not _scales(control) or duties.too_many_doubtful(control, all_nodes, machines):

@@ -91,6 +91,7 @@ class Control(TypedDict):
     types: dict[str, MachineTypes]  # leader: by pool, to know which nodes show how large a new machine is
     stuck: dict[str, str]  # leader: by service, why no pool can run its tasks
     disks: dict[str, DiskEntry]  # CLI, leader: the data disks, by name
+    shielded: dict[str, Shield]  # leader: by pool
     unattached: dict[str, str]  # leader: by instance, the code with which the cloud refuses to attach its disk
     homes: dict[str, Home]  # CLI, leader: by volume, the only place in which its services may run
 
@@ -234,6 +235,13 @@ class Replacement(TypedDict):
     since: str  # when the replacement began
 
 
+class Shield(TypedDict):
+    """The machines of a pool that the leader protects from a scale-in while it withdraws a request."""
+
+    instances: list[str]
+    until: int  # seconds since 1970
+
+
 class Enlargement(TypedDict):
     """A pool with additional machines."""
 
@@ -289,6 +297,7 @@ _ALWAYS_STORED: dict[str, Any] = {
 _STORED_IF_SET: dict[str, Any] = {
     **dict.fromkeys(("engine", "founder", "adopt", "restoring", "backup_run", "last_backup")),
     **{key: {} for key in ("held", "machines", "enlarged", "scaled", "types", "stuck", "disks", "unattached")},
+    "shielded": {},
     **{key: [] for key in ("started", "adopted")},
     "ended": False,
     "limits_logs": False,

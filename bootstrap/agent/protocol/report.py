@@ -141,6 +141,7 @@ class NodeReport(NodeFacts):
 
     daemon: str | None  # the settings of the inventory that its engine runs with, as JSON
     emptying: str  # not empty while its tasks are moved away
+    leaving: bool  # the cloud is terminating its machine
     described_as: str | None  # the instance that the swarm shows for it, if that is another machine
     agents: list[str]  # the versions of its agent, the present one first
     joined_at: str | None  # None from older agents
@@ -253,7 +254,7 @@ def _parse_problem(problem: dict[str, str]) -> dict[str, str]:
 def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
     times = {"joined_at": None, "changed_at": None}
     nodes = [
-        {"daemon": None, "emptying": "", **times, "agents": recorded_versions(node["labels"]), **node}
+        {"daemon": None, "emptying": "", "leaving": False, **times, "agents": recorded_versions(node["labels"]), **node}
         for node in swarm["nodes"]
     ]
     defaults: dict[str, Any] = {"options": None, "fixed": None, "services": [], "moving": [], "counts": None}

@@ -15,6 +15,7 @@ from bootstrap.providers.base import Provider
 from bootstrap.providers.images import BootImage, HasImages, PoolImages, is_family, shorten, withdrawn_error
 
 MAX_AGE_DAYS = 90
+_PATCH = "run `bootstrap roll FILE --new-image`"
 
 
 def check_images(facts: InventoryFacts, provider: Provider) -> FeatureHealth | None:
@@ -39,6 +40,9 @@ def _check(facts: InventoryFacts, provider: HasImages) -> FeatureHealth:
         if entries[0]["withdrawn"]:
             error = withdrawn_error(pool, entries[0]["image"])
             problems.append(Problem("image_withdrawn", None, error.what, error.fix))
+        elif withdrawn := [entry["image"] for entry in entries if entry["withdrawn"]]:
+            message = f"machines of pool {pool.name} run the image {withdrawn[0]}, which was withdrawn"
+            notes.append(Note("image_old", None, message, _PATCH))
         oldest = max(entries, key=lambda entry: entry["age_days"] or 0)
         if (oldest["age_days"] or 0) > MAX_AGE_DAYS:
             notes.append(_note_age(provider, pool, oldest))
@@ -63,6 +67,6 @@ def _describe(pool: Pool, used: PoolImages, images: Mapping[str, BootImage]) -> 
 def _note_age(provider: HasImages, pool: Pool, entry: ImageStatus) -> Note:
     message = f"the image {entry['image']} of pool {pool.name} is {entry['age_days']} days old"
     if shorten(provider.present_image(pool)) != entry["image"]:
-        return Note("image_old", None, message, "run `bootstrap roll FILE --new-image`")
+        return Note("image_old", None, message, _PATCH)
     cause = f", and {pool.image} has no newer one" if is_family(pool.image or "") else ""
     return Note("image_old", None, message + cause, "choose a newer `image`, then run `bootstrap roll FILE`")

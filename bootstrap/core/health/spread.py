@@ -24,7 +24,11 @@ def move_notes(facts: InventoryFacts) -> Iterator[Note]:
     if moving := facts.view.swarm["moving"]:
         message = f"tasks of these services are being moved to other nodes: {shorten_list(moving)}"
         yield Note("tasks_moving", None, message, f"`{facts.command('events')}` lists each move with its reason")
-    for node in (node for node in facts.view.nodes if node["emptying"]):
+    for node in (node for node in facts.view.nodes if node["leaving"] and node["state"] != "down"):
+        message = "the cloud is terminating its machine, so its tasks are moved or stopped"
+        fix = f"`{facts.command('events')}` lists each move with its reason"
+        yield Note("emptying", facts.names.get(node["id"], node["hostname"]), message, fix)
+    for node in (node for node in facts.view.nodes if node["emptying"] and not node["leaving"]):
         fix = "if that run was interrupted, the leader returns the node to service a minute after the last move"
         yield Note(
             "emptying",

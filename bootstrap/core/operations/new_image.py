@@ -10,7 +10,7 @@ from bootstrap.core.data.losses import judge_step
 from bootstrap.core.operations.roll import NewMachines, OutdatedMember, find_outdated
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
-from bootstrap.providers.images import HasImages, shorten
+from bootstrap.providers.images import HasImages, shorten, withdrawn_error
 
 
 class NewImages(NewMachines):
@@ -27,8 +27,11 @@ class NewImages(NewMachines):
     def find_templates(self, session: Session, pool: str | None) -> dict[str, str]:
         """The pools whose template or reserve has another image, each with the present one. It is called before `find`."""
         used = self.provider.used_images()
-        pools = (own for own in session.cluster.groups if pool in {None, own.name} and own.name in used)
+        pools = [own for own in session.cluster.groups if pool in {None, own.name} and own.name in used]
         self._present = {own.name: self.provider.present_image(own) for own in pools}
+        described = self.provider.describe_images(set(self._present.values()))
+        if gone := [own for own in pools if described[self._present[own.name]].is_withdrawn]:
+            raise withdrawn_error(gone[0], self._present[gone[0].name])
         self._earlier = {image for own in used.values() for image in (own.template, *own.machines.values())}
         members = {machine.hostname for machine in session.provider.instances()}
         return {
@@ -51,9 +54,13 @@ class NewImages(NewMachines):
         return [member for member in members if member.name not in self.protected]
 
 
+def with_guard(session: Session) -> Session:
+    """Nobody reads the warnings of a scheduled run, so the guard for data also applies to version 1 of the inventory."""
+    return replace(session, cluster=replace(session.cluster, version=STRICT_VERSION))
+
+
 def _find_protected(session: Session, members: list[OutdatedMember]) -> dict[str, list[BootstrapError]]:
-    """Nobody reads the warnings of a scheduled run, so the guard also applies to version 1 of the inventory."""
-    survey = replace(session, cluster=replace(session.cluster, version=STRICT_VERSION)).survey_data()
+    survey = with_guard(session).survey_data()
     steps = {member.name: Step({member.instance.id: Fate.DELETED}) for member in members if member.instance}
     known = survey.list_data()
     return {name: refusals for name, step in steps.items() if (refusals := judge_step(survey, step, known).refusals)}

@@ -127,7 +127,7 @@ def _plan_deletions(session: Session, members: Sequence[Member], replacing: Repl
 def _check_allowed(session: Session, member: Member, control: Control) -> None:
     session.ask()
     _check_disk(session, member, control)
-    refuse_changed_pool(session, member)
+    refuse_changed_pool(session, find_enlarged_pool(session, member))
     file = session.cluster.file
     other = control["surge"]["hostname"] if control["surge"] else member.name
     if other != member.name:

@@ -110,9 +110,8 @@ def find_enlarged_pool(session: Session, member: Member) -> str:
     return ""
 
 
-def refuse_changed_pool(session: Session, member: Member) -> None:
-    """Raise BootstrapError if the end of an enlargement would apply changes of the inventory to the member's pool."""
-    pool = find_enlarged_pool(session, member)
+def refuse_changed_pool(session: Session, pool: str) -> None:
+    """Raise BootstrapError if the end of an enlargement would apply changes of the inventory to this pool, which can be empty."""
     stored = read_enlarged(session)[pool].get("settings", "") if pool else ""
     if len(stored) == _DIGEST_LENGTH and stored != _digest_settings(session.cluster, pool):
         what = "the inventory has changed since an interrupted replacement enlarged this pool"

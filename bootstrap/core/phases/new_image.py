@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from bootstrap.agent.data_guard import Fate
 from bootstrap.agent.health import shorten_list
-from bootstrap.agent.protocol.control import NO_CONTROL
-from bootstrap.core.operations.homes import guard_pool
-from bootstrap.core.operations.new_image import NewImages
+from bootstrap.agent.protocol.control import NO_CONTROL, Control
+from bootstrap.core.operations.homes import guard_machines, guard_pool
+from bootstrap.core.operations.new_image import NewImages, with_guard
 from bootstrap.core.operations.remove import apply_single, plan_for, require_known
 from bootstrap.core.operations.roll import Step, find_successors, require_cluster
-from bootstrap.core.operations.successors import end_enlargement
+from bootstrap.core.operations.successors import end_enlargement, refuse_changed_pool
 from bootstrap.core.phases.applying import finish_replacement
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.renewing import renew_outdated
@@ -23,6 +24,7 @@ from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import MANAGERS
 from bootstrap.model.resource import Change, Plan
 from bootstrap.providers.images import HasImages
+from bootstrap.swarm.agents import is_superseded
 
 
 class Patched(NamedTuple):
@@ -56,8 +58,9 @@ def patch_cluster(session: Session, console: Console, pool: str | None, renewer:
     with session.locked(f"{renewer.command} {pool or ''}".strip(), console.lock_timeout):
         require_cluster(session)
         console.start_progress()
+        _refuse_downgrade(session)
         _complete_replacements(session, console)
-        _refuse_changes(session, pool)
+        _refuse_changes(session, _plan(session).changes, pool)
         if templates := renewer.find_templates(session, pool):
             console.explain("\n".join(describe_templates(templates)))
             console.confirm("write these images into the templates?")
@@ -72,15 +75,39 @@ def describe_templates(templates: Mapping[str, str]) -> list[str]:
     return [f"pool {pool}: new machines get the image {image}" for pool, image in templates.items()]
 
 
+def _refuse_downgrade(session: Session) -> None:
+    if is_superseded(session.ask()):
+        what = "a newer version of bootstrap manages this cluster, and new machines would get the agent of this one"
+        fix = "install the version that last ran `bootstrap up`, then run the same command again"
+        raise BootstrapError(what, where=session.cluster.name, fix=fix, code="not_applied")
+
+
 def _complete_replacements(session: Session, console: Console) -> None:
     """End what an interrupted run has begun. The user has confirmed it then."""
     control = session.provider.control() or NO_CONTROL
-    for pool in [*control["enlarged"], *([MANAGERS] if control["surge"] else [])]:
-        guard_pool(session, pool)
+    if control["enlarged"] or control["surge"]:
+        _check_completion(session, control)
     console.follow(end_enlargement(session, console.parallel), finish=True)
     finish_replacement(session, console)
     if marked := [machine.hostname for machine in session.provider.instances() if machine.state == "terminating"]:
         console.follow(apply_single(session, plan_for(_plan(session), *marked), console.parallel), finish=True)
+
+
+def _check_completion(session: Session, control: Control) -> None:
+    """Raise BootstrapError if the inventory has changed since the interruption, or an additional machine has got data."""
+    running = {machine.id: machine.pool for machine in session.provider.instances() if machine.state != "terminating"}
+    for pool, record in control["enlarged"].items():
+        refuse_changed_pool(session, pool)
+        if running.keys() & record["machines"].keys():  # else the additional machines stay
+            additional = [key for key, own in running.items() if own == pool and key not in record["known"]]
+            guard_machines(with_guard(session), additional, Fate.DELETED)
+    if control["surge"]:
+        # The control object has the number of managers. The sizes of their groups change with each step.
+        changes = (
+            own for own in session.plan_replacing(control["surge"]).changes if own.resource.kind not in {"host", "node"}
+        )
+        _refuse_changes(session, (own for own in changes if _list_fields(own) != {"minimum", "maximum"}), MANAGERS)
+        guard_pool(with_guard(session), MANAGERS)
 
 
 def _plan(session: Session) -> Plan:
@@ -90,9 +117,9 @@ def _plan(session: Session) -> Plan:
     return plan
 
 
-def _refuse_changes(session: Session, pool: str | None) -> None:
+def _refuse_changes(session: Session, changes: Iterable[Change], pool: str | None) -> None:
     """Raise BootstrapError if a replacement would also apply a change of the inventory, which can be an old checkout."""
-    if keys := [change.resource.key for change in _plan(session).changes if _comes_with_replacement(change, pool)]:
+    if keys := [change.resource.key for change in changes if _comes_with_replacement(change, pool)]:
         what = f"new machines would get more than a new image, because these differ from the inventory: {shorten_list(keys)}"
         fix = "read `bootstrap plan FILE`, apply it with `bootstrap up FILE`, then run the same command again"
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="not_applied")
@@ -100,4 +127,8 @@ def _refuse_changes(session: Session, pool: str | None) -> None:
 
 def _comes_with_replacement(change: Change, pool: str | None) -> bool:
     own = MANAGERS if change.resource.kind == "control" else getattr(change.resource, "pool", None)
-    return bool(own) and pool in {None, own} and {field.name for field in change.fields} != {"withdrawn_image"}
+    return bool(own) and pool in {None, own} and _list_fields(change) != {"withdrawn_image"}
+
+
+def _list_fields(change: Change) -> set[str]:
+    return {field.name for field in change.fields}

@@ -17,6 +17,7 @@ from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Plan
 from bootstrap.model.secret import Secret
+from bootstrap.providers.agent_files import AgentFile
 from bootstrap.providers.base import RECOVER, HasBucket
 from bootstrap.remote.agent import Agent
 
@@ -65,20 +66,31 @@ def recover_control(session: Session, console: Console, prompts: Prompts) -> Non
             copy = find_copy(session.cluster, provider, uid)
             if copy is None:
                 raise _no_copy_error(session, provider.advise_undelete())
-            if plan := _plan_bucket(session):
+            plan, needs_up = _plan_bucket(session)
+            if plan:
                 console.show_plan(plan, asks=True)
             prompts.confirm(f"the control object will be restored as it was last changed, at {copy['updated_at']}")
             console.start_progress()
             console.follow(session.apply(plan, parallel=console.parallel), finish=True)
             provider.put_control_back(copy)
+            if needs_up:
+                what = (
+                    "the control object is restored, but new machines cannot join: the agent of their template is lost"
+                )
+                raise BootstrapError(
+                    what, where=session.cluster.name, fix="run `bootstrap up FILE`", code="not_applied"
+                )
         document = session.status()
     console.show_status(document)
 
 
-def _plan_bucket(session: Session) -> Plan:
+def _plan_bucket(session: Session) -> tuple[Plan, bool]:
+    """Also whether templates must change. That is left to `up`, since the inventory may have other changes."""
     with one_pass(session.provider):
         plan = diff(session.cluster.name, session.provider.desired(), session.provider.existing())
-    return Plan(plan.cluster, tuple(change for change in plan.changes if change.resource.kind in BUCKET_KINDS))
+    later = [own for own in plan.changes if isinstance(own.resource, AgentFile) and not own.resource.is_present]
+    now = (own for own in plan.changes if own.resource.kind in BUCKET_KINDS and own not in later)
+    return Plan(plan.cluster, tuple(now)), bool(later)
 
 
 def _no_copy_error(session: Session, undelete: str) -> BootstrapError:

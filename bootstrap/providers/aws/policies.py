@@ -52,7 +52,11 @@ CHANGE = ("autoscaling:*", "ec2:*")  # for resources with the cluster's tag
 
 # Tags of a new key take effect after minutes, so only harmful actions depend on them.
 NEW_KEYS = ("kms:CreateKey", "kms:TagResource")
-_SCALING = ("autoscaling:SetDesiredCapacity", "autoscaling:TerminateInstanceInAutoScalingGroup")
+_SCALING = (
+    "autoscaling:SetDesiredCapacity",
+    "autoscaling:SetInstanceProtection",
+    "autoscaling:TerminateInstanceInAutoScalingGroup",
+)
 OUR_KEYS = ("kms:PutKeyPolicy", "kms:ScheduleKeyDeletion")
 
 

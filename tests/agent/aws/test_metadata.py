@@ -217,22 +217,30 @@ def test_the_leader_changes_the_size_of_a_pool(
 
 
 @pytest.mark.parametrize("starts", [False, True])
-def test_a_refused_request_is_withdrawn_unless_its_machine_starts(group, cloud, metadata, monkeypatch, starts):
+def test_a_refused_request_is_withdrawn_without_the_loss_of_a_machine(
+    premises, group, cloud, metadata, monkeypatch, starts
+):
     cloud.faults.add(Fault("barren", group, message="There is no Spot capacity available."))
     before = metadata.machines()
     metadata.resize("jobs", 3)
     assert metadata.count_unmet("jobs", before) == metadata.count_refused("jobs", time.time() - 60) == 1
     assert metadata.count_refused("jobs", time.time() + 60) == 0
+    assert metadata.withdraw("jobs", 0) is None
+    metadata.shield("jobs", exposed := metadata.list_exposed("jobs"))
     assert metadata.withdraw("jobs", 3) is None
-    read, late = shortages.read_size, set()
-    monkeypatch.setattr(shortages.time, "sleep", lambda _: late.update(["i-late"] * starts))
-    monkeypatch.setattr(
-        shortages, "read_size", lambda *given: (size := read(*given))._replace(staying=[*size.staying, *late])
-    )
+    set_size = shortages.set_size
 
-    assert metadata.withdraw("jobs", 0) == (None if starts else 2)
+    def set_late(aws, name, size):
+        if starts:
+            cloud.faults.clear()
+            set_size(aws, name, 3)
+            assert len(premises.members(group)) == 3
+        set_size(aws, name, size)
 
-    assert (metadata.sizes(), metadata.machines()) == ({"jobs": 2 + starts}, before)
+    monkeypatch.setattr(shortages, "set_size", set_late)
+    assert metadata.withdraw("jobs", 0) == 2
+    assert metadata.unshield("jobs", exposed)
+    assert (len(exposed), metadata.list_exposed("jobs")) == (2, exposed)
 
 
 def test_a_machine_is_terminated_by_one_request(wire: Wire, metadata: AwsMetadata) -> None:

@@ -9,7 +9,8 @@ import pytest
 
 from bootstrap.agent.commands import handlers
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.leader.emptying import measure_reserve
+from bootstrap.agent.leader.emptying import plan_schedule
+from bootstrap.agent.swarm import nodes
 from tests.agent.fake_tasks import spec
 from tests.agent.moving import A, B, C, Moving, reported_volumes  # noqa: F401 - a fixture
 
@@ -53,9 +54,33 @@ def list_signals(world):
     return [one for one in world.cluster.world.log if one[0] == "SIGINT"]
 
 
-@pytest.mark.parametrize(("stop_times", "reserve"), [([], 60), ([20, 310], 310), ([900], 900), ([3610], 450)])
-def test_the_time_for_the_drain(stop_times, reserve):
-    assert measure_reserve(900, stop_times) == reserve
+@pytest.mark.parametrize(
+    ("way", "timeout", "stop", "schedule"),
+    [("group", 900, 20, (180, 60)), ("group", 900, 310, (430, 310)), ("group", 900, 800, (800, 675)), ("group", 900, 3610, (750, 675)),
+     ("spot", 96, 20, (62, 45)), ("spot", 96, 130, (130, 72)), ("command", 120, 120, (120, 60))],
+)  # fmt: skip
+def test_the_schedule(way, timeout, stop, schedule):
+    node = nodes.parse({"ID": "n"})._replace(
+        reclaimed="1" * (way == "spot"), labels={nodes.DEADLINE: "1"} if way == "group" else {}
+    )
+    assert plan_schedule(timeout, stop, node) == schedule
+
+
+def test_a_group_that_waits_less_than_the_pool_allows_sets_the_deadline(world):
+    fill(world)
+    vars(world.cluster.leader.metadata)["longest_wait"] = lambda _: 240
+    world.cluster.take(A)
+    assert 45 < seconds_until_drained(world) < 80
+
+
+def test_a_leader_that_comes_late_drains_at_once(world):
+    fill(world, grace=200)
+    world.cluster.store.control["pools"]["web"]["drain"] = 260
+    world.cluster.take(A)
+    world.run(15)
+    world.cluster.clock.sleep(50)
+    world.cluster.leader.restart()
+    assert seconds_until_drained(world) < 10
 
 
 def test_tasks_without_room_wait_for_the_successor_while_others_move(world):

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from bootstrap.agent.leader.capacity import Pool, grow
+from bootstrap.agent.leader.shortages import add_kept_tasks
+from bootstrap.agent.leader.workload import Need, State
 from bootstrap.agent.metadata import MetadataUnavailable
+from bootstrap.agent.swarm import nodes
 from tests.agent.leader.test_scaling import LIMITS, OnGcp, cloud  # noqa: F401 - a fixture
 
 
@@ -19,6 +23,7 @@ class Pools:
             sizes=lambda: {"web": web.size, "other": self.other},
             resize=lambda pool, size: setattr(self, pool, size) if pool == "other" else web.resize(pool, size),
             count_refused=group.count_refused,
+            count_unmet=lambda pool, _: group.count_refused(pool, 0),
             withdraw=group.withdraw,
         )
         web.stockout, web.replicas = True, 3
@@ -62,6 +67,9 @@ def test_a_request_that_is_still_needed_stays(pools, reason):
     pools.boot_other()
     pools.web.run(40)
     assert (pools.web.size, pools.web.waiting()) == (2, 0)
+    pools.web.size = 4  # no task has waited for these
+    pools.web.run(40)
+    assert pools.web.size == 4
 
 
 def test_a_request_for_which_no_task_has_waited_stays(pools):
@@ -91,3 +99,29 @@ def test_a_refusal_alone_requests_no_further_machine(pools):
     del pools.cluster.control["pools"]["other"]
     pools.web.run(100)
     assert pools.web.asked == [2]
+
+
+def test_the_next_leader_ends_the_protection_of_a_withdrawal(pools):
+    protected = set()
+    pools.calls.update(
+        list_exposed=lambda _: pools.web.workers(),
+        shield=lambda _, keys: protected.update(keys),
+        unshield=lambda _, keys: not protected.difference_update(keys),
+    )
+    pools.web.run(30)
+    pools.boot_other()
+    pools.web.run(40)
+    assert (pools.web.size, protected) == (1, {"i-04"})
+    pools.cluster.leader.restart()
+    pools.web.run(120)
+    assert (protected, pools.cluster.control["shielded"]) == (set(), {})
+
+
+@pytest.mark.parametrize("starved", [False, True])
+def test_tasks_that_wait_for_a_refused_successor_start_a_machine_elsewhere(starved):
+    need = Need("S", (("memory", 1),))
+    state = State({}, {}, {"n": {need: 1}}, set(), [], {"S": "api"}, {})
+    node = nodes.parse({"ID": "n", "Spec": {"Labels": {"bootstrap.pool": "web", nodes.DEADLINE: "1"}}})
+    both = [Pool("web", 3, 1, 1, {}, None, refused=starved, starved=starved), Pool("other", 3, 0, 0, {}, None)]
+    add_kept_tasks(state, both, [node])
+    assert grow(state, both).sizes == ({"other": 1} if starved else {})
