@@ -37,6 +37,7 @@ class Setback:
     subject: str
     what: str
     fix: str
+    stops_launches: bool = False  # the pool gets no new machine
 
 
 @runtime_checkable

@@ -58,6 +58,7 @@ def fleet(subject, monkeypatch):  # noqa: F811
 
 
 @ON_BOTH
+@pytest.mark.slow
 def test_a_newer_image_is_no_change_until_it_is_rolled_out(fleet):
     before = fleet.list_ages()
     fleet.publish(100)
@@ -147,3 +148,13 @@ def test_a_version_from_the_console_is_superseded(fleet, copies_description):
     up(fleet.provider)
 
     assert (read()["LaunchTemplateData"], plan(fleet.provider).changes) == (ours["LaunchTemplateData"], ())
+
+
+@ON_AWS
+def test_no_machine_is_deleted_while_its_group_starts_none(fleet):
+    fleet.publish()
+    fleet.provider.api.call(
+        "autoscaling", "suspend_processes", AutoScalingGroupName="prod-pool-web", ScalingProcesses=["Launch"]
+    )
+    assert "resume-processes" in fleet.roll("--pool", "web", code=1)["error"]["fix"]
+    assert ids(fleet.provider, "web") == fleet.before

@@ -38,6 +38,7 @@ from bootstrap.core.wait.ready import POLL_INTERVAL, WantedHosts, grouped
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.resource import Action, Plan
+from bootstrap.providers.background import ReportsBackground
 from bootstrap.providers.base import HasTemplates, Instance
 from bootstrap.swarm.node import Node, describe_replacement, is_manager
 
@@ -127,6 +128,7 @@ def _plan_deletions(session: Session, members: Sequence[Member], replacing: Repl
 def _check_allowed(session: Session, member: Member, control: Control) -> None:
     session.ask()
     _check_disk(session, member, control)
+    _check_launches(session, member)
     refuse_changed_pool(session, find_enlarged_pool(session, member))
     file = session.cluster.file
     other = control["surge"]["hostname"] if control["surge"] else member.name
@@ -138,6 +140,20 @@ def _check_allowed(session: Session, member: Member, control: Control) -> None:
         fix = f"run `bootstrap reconcile {file} on` first"
         what = "automatic upkeep is paused, so a new machine would stay drained"
         raise BootstrapError(what, where=member.name, fix=fix, code="upkeep_off")
+
+
+def _check_launches(session: Session, member: Member) -> None:
+    """Raise BootstrapError if the machine would get no successor. An older policy may not allow the question."""
+    if member.instance is None or not isinstance(session.provider, ReportsBackground):
+        return
+    try:
+        setbacks = session.provider.setbacks()
+    except BootstrapError:
+        return
+    for setback in setbacks:
+        if setback.stops_launches and setback.subject == member.instance.pool:
+            fix = f"run `{setback.fix}`, then the same command again"
+            raise BootstrapError(setback.what, where=member.name, fix=fix, code="refused")
 
 
 def _check_disk(session: Session, member: Member, control: Control) -> None:

@@ -83,7 +83,8 @@ def find_suspensions(context: AwsContext) -> Iterator[Setback]:
             why = suspended[0].get("SuspensionReason") or "its processes are suspended"
             options = f"--region {context.aws.region} --auto-scaling-group-name {name} --scaling-processes"
             fix = f"aws autoscaling resume-processes {options} {' '.join(process['ProcessName'] for process in suspended)}"
-            yield Setback("scaling", pool_of(context.cluster, name), f"group {name} {effect}: {why}", fix)
+            stops = any(process["ProcessName"] == "Launch" for process in suspended)
+            yield Setback("scaling", pool_of(context.cluster, name), f"group {name} {effect}: {why}", fix, stops)
 
 
 def find_foreign_hooks(context: AwsContext) -> Iterator[Setback]:
