@@ -10,11 +10,12 @@ from bootstrap.core.data.losses import judge_step
 from bootstrap.core.operations.roll import NewMachines, OutdatedMember, find_outdated
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
+from bootstrap.providers.entry import balanced_pool
 from bootstrap.providers.images import HasImages, shorten, withdrawn_error
 
 
 class NewImages(NewMachines):
-    """Replaces the machines with another image. `protected` has those that stay for their data, each with its refusals."""
+    """Replaces the machines with another image. `protected` has those that stay, each with its refusals."""
 
     command = "roll --new-image"
 
@@ -51,6 +52,8 @@ class NewImages(NewMachines):
         }
         members = find_outdated(session, pool, why)
         self.protected = _find_protected(session, members) if members else {}
+        if pool is None:
+            self.protected = _find_in_dns(session, members) | self.protected
         return [member for member in members if member.name not in self.protected]
 
 
@@ -64,3 +67,13 @@ def _find_protected(session: Session, members: list[OutdatedMember]) -> dict[str
     steps = {member.name: Step({member.instance.id: Fate.DELETED}) for member in members if member.instance}
     known = survey.list_data()
     return {name: refusals for name, step in steps.items() if (refusals := judge_step(survey, step, known).refusals)}
+
+
+def _find_in_dns(session: Session, members: list[OutdatedMember]) -> dict[str, list[BootstrapError]]:
+    """The entry nodes without a load balancer. Their sites would be unreachable until a person changes DNS."""
+    https = session.cluster.https
+    if https is None or balanced_pool(session.cluster):
+        return {}
+    fix = f"run `bootstrap roll FILE --new-image --pool {https.pool}`, then give DNS the addresses that `bootstrap status FILE` shows"
+    error = BootstrapError("DNS points to this entry node, and its successor would have another address", fix=fix)
+    return {member.name: [error] for member in members if member.pool == https.pool}

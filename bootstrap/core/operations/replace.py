@@ -122,7 +122,8 @@ def _are_succeeded(session: Session, machines: Sequence[Instance]) -> bool:
 
 
 def _plan_deletions(session: Session, members: Sequence[Member], replacing: Replacement | None) -> Plan:
-    return only_deletions(plan_for(session.plan_replacing(replacing), *(member.name for member in members)))
+    names = [member.name for member in members]
+    return _plan_with_other(session, lambda: only_deletions(plan_for(session.plan_replacing(replacing), *names)))
 
 
 def _check_allowed(session: Session, member: Member, control: Control) -> None:
@@ -266,7 +267,7 @@ def _replace_machines(
     names = [member.name for member in members]
 
     def plan() -> Plan:
-        planned = plan_for(session.plan_replacing(replacing), *names)
+        planned = _plan_with_other(session, lambda: plan_for(session.plan_replacing(replacing), *names))
         if all(change.action is Action.DELETE for change in planned.changes):
             fix = f"run `bootstrap up {session.cluster.file}` to remove it"
             what = "the inventory no longer needs this machine"
@@ -286,13 +287,18 @@ def _replace_machines(
 
 
 def _plan_end(session: Session, plan: Callable[[], Plan]) -> Plan:
-    """The plan that removes the additional manager, made again while only this manager responds.
+    """The plan that removes the additional manager."""
+    return _plan_with_other(session, lambda: manager_changes(plan()))
 
-    No node removes itself, and right after the replacement the new manager can be slower to respond.
+
+def _plan_with_other(session: Session, plan: Callable[[], Plan]) -> Plan:
+    """The plan, made again while only a manager responds that it removes.
+
+    No node removes itself, and a new manager can be slower to respond, since the first login takes time.
     """
     until = session.clock.now() + ELECTION_TIMEOUT
     while True:
-        planned = manager_changes(plan())
+        planned = plan()
         alone = any(isinstance(change.resource, Node) and change.resource.asks_itself for change in planned.changes)
         if not alone or session.clock.now() >= until:
             return planned

@@ -64,8 +64,10 @@ def test_the_workflow_also_repairs_a_pool_whose_image_was_withdrawn(shop):
     assert face.status()["problems"][0]["code"] == "image_withdrawn"
     earlier = len(cloud.lab.calls())
 
-    for command in commands:
-        face.run(*shlex.split(command))
+    face.run(*shlex.split(commands[0]))
+    (advice,) = re.findall(r"run `bootstrap (roll .* --pool edge)`", face.run(*shlex.split(commands[1]), code=1).stdout)
+    assert ready(face.status(), "edge")[0]["id"] == ready(before, "edge")[0]["id"]
+    face.run(*shlex.split(advice), "--yes")
 
     if cloud.provider == "gcp":
         roles = [one["role"] for one in face.json("iam")["operator"]["bindings"]]
@@ -74,5 +76,5 @@ def test_the_workflow_also_repairs_a_pool_whose_image_was_withdrawn(shop):
     after = face.status()
     assert [(one["age_days"], one["machines"]) for one in after["images"]] == [(0, 1)] * 3
     assert after["tokens"]["rotated_at"] != before["tokens"]["rotated_at"]
-    assert "8080 hello" in shop.swarm.service("shop_web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Args"][-1]
+    assert "8080 hello" in face.output(face.leader(), "docker", "service", "inspect", "shop_web")
     assert face.run(*shlex.split(commands[-1])).stdout == "all machines have the present image\n"
