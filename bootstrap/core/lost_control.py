@@ -23,7 +23,7 @@ def is_control_lost(provider: Provider) -> bool:
 
 def refuse_lost_control(cluster: Cluster, provider: Provider) -> None:
     if is_control_lost(provider):
-        raise BootstrapError(WITHOUT_CONTROL, where=cluster.name, fix=advise_lost_control(cluster.file), code="E113")
+        raise BootstrapError(WITHOUT_CONTROL, where=cluster.name, fix=advise_lost_control(cluster.outline), code="E113")
 
 
 def find_copy(cluster: Cluster, provider: Provider, uid: str) -> Control | None:

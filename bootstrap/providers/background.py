@@ -30,10 +30,10 @@ class Target:
 class Setback:
     """Work that the cloud has given up: `what` is a sentence with the cloud's reason, `fix` what a person can do.
 
-    `subject` is the name of the disk for snapshots and attachments, else of the pool. A foreign `hook` is only a risk.
+    `subject` is the name of the disk for snapshots and attachments, else of the pool. A foreign `hook` or `protection` is only a risk.
     """
 
-    work: Literal["snapshot", "attachment", "scaling", "hook"]
+    work: Literal["snapshot", "attachment", "scaling", "hook", "protection"]
     subject: str
     what: str
     fix: str

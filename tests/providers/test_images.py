@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from bootstrap.agent.store import control
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
+from bootstrap.core.operations.new_image import with_guard
 from bootstrap.model.cluster import Size
 from bootstrap.providers.aws.machines.launch_templates import latest_version
 from tests.providers.test_contract import ids, plan, subject, up  # noqa: F401 - a fixture
@@ -158,3 +159,23 @@ def test_no_machine_is_deleted_while_its_group_starts_none(fleet):
     )
     assert "resume-processes" in fleet.roll("--pool", "web", code=1)["error"]["fix"]
     assert ids(fleet.provider, "web") == fleet.before
+
+
+@ON_AWS
+def test_a_single_image_that_is_withdrawn_is_no_success(fleet):
+    fleet.open(Size(2, 2, 2), image=fleet.provider.used_images()["web"].template)
+    up(fleet.provider)
+    fleet.publish(withdraw=True)
+    assert fleet.roll(code=1)["error"]["code"] == "image_withdrawn"
+    assert "image_withdrawn" in {one["code"] for one in fleet.session.plan_up().notes}
+    assert [one.code for one in with_guard(fleet.session).plan_up().refusals] == ["image_withdrawn"]
+
+
+@ON_AWS
+def test_a_protected_worker_is_noted(fleet):
+    protection = {"InstanceIds": [fleet.old.id], "ProtectedFromScaleIn": True}
+    fleet.provider.api.call(
+        "autoscaling", "set_instance_protection", AutoScalingGroupName="prod-pool-web", **protection
+    )
+    (note,) = fleet.find("notes", "machines_protected")
+    assert fleet.old.id in note["fix"]

@@ -43,7 +43,7 @@ def missing_control(facts: Facts) -> Iterator[Problem]:
     if facts.instances:
         message = "its machines exist, but the control object that identifies their swarm is gone"
         outline = facts.outline
-        fix = advise_lost_control(outline.file) if outline.on_cloud else advise_new_swarm(outline, facts.up)
+        fix = advise_lost_control(outline) if outline.on_cloud else advise_new_swarm(outline, facts.up)
         yield Problem("control_lost", None, message, fix, DURING_RUN)
         return
     fix = facts.up
@@ -52,9 +52,9 @@ def missing_control(facts: Facts) -> Iterator[Problem]:
     yield Problem("no_cluster", None, "the cluster does not exist yet", fix, DURING_RUN)
 
 
-def advise_lost_control(file: str) -> str:
+def advise_lost_control(outline: Outline) -> str:
     """For a cluster on a cloud."""
-    return f"run `bootstrap recover {file}`, which restores the object's last version; services keep running"
+    return f"run `bootstrap recover {outline.file} --confirm {outline.name}`, which restores the object's last version; services keep running"
 
 
 def advise_new_swarm(outline: Outline, up: str) -> str:

@@ -97,7 +97,7 @@ def _patch(run: Run, session: Session, pool: str | None, renewer: NewImages, *, 
     lines = describe_templates(templates)
     lines += [describe_steps(steps)] if dry_run and steps else _describe_result(result)
     lines += [f"{entry['name']} keeps its old image: {entry['why']}\n  {entry['fix']}" for entry in left_out]
-    run.emit(result, "\n".join(lines) or "all machines have the present image")
+    run.emit(result, "\n".join(lines) or f"all machines{f' of pool {pool}' if pool else ''} have the present image")
     return 1 if left_out and not dry_run else 0
 
 

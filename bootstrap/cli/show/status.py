@@ -62,6 +62,8 @@ def text(document: Status, room: int) -> str:
 
 def headline(document: Status) -> str:
     """One line: `prod: healthy: 3 managers, can lose 1; 2 workers; engine 26.1.5`."""
+    if _has_lost_control(document):
+        return f"{document['cluster']}: {click.style('not healthy', fg='red')}: the nodes are unknown"
     if not document["nodes"] and document["swarm_id"] is None:
         return f"{document['cluster']}: {summarize_nodes(document)}"
     word = click.style("healthy", fg="green") if document["healthy"] else click.style("not healthy", fg="red")
@@ -70,6 +72,10 @@ def headline(document: Status) -> str:
         is_unknown = any(problem["code"] == "no_quorum" for problem in document["problems"])
         word = click.style("not healthy yet" if is_unknown else "not healthy yet, nothing to do", fg="yellow")
     return f"{document['cluster']}: {word}: {summarize_nodes(document)}"
+
+
+def _has_lost_control(document: Status) -> bool:
+    return any(problem["code"] == "control_lost" for problem in document["problems"])
 
 
 def summarize_nodes(document: Status) -> str:
@@ -179,7 +185,7 @@ def _paint(title: str, cell: str) -> str:
 
 
 def _waiting(document: Status) -> Iterator[str]:
-    for machine in document["unjoined"]:
+    for machine in () if _has_lost_control(document) else document["unjoined"]:
         zone = f", zone {machine['zone']}" if machine["zone"] else ""
         age = f", {machine['age_s']} s old"
         yield f"not joined yet: {machine['hostname'] or machine['instance']} (pool {machine['pool']}{zone}): {machine['machine']}{age}"

@@ -94,9 +94,17 @@ def check_setbacks(facts: InventoryFacts, provider: Provider) -> FeatureHealth |
         setbacks = provider.setbacks()
     except BootstrapError as error:
         return FeatureHealth(notes=[_unseen("the state of snapshots and scaling", error)])
+    protected = [own for own in setbacks if own.work == "protection"]
     return FeatureHealth(
-        [_as_problem(setback) for setback in setbacks if setback.work != "hook"],
-        [Note("foreign_hook", None, setback.what, setback.fix) for setback in setbacks if setback.work == "hook"],
+        [_as_problem(setback) for setback in setbacks if setback.work not in {"hook", "protection"}],
+        [
+            *(Note("foreign_hook", None, own.what, own.fix) for own in setbacks if own.work == "hook"),
+            *(
+                Note("machines_protected", None, own.what, own.fix)
+                for own in protected
+                if own.subject not in facts.control["shielded"]
+            ),
+        ],
     )
 
 

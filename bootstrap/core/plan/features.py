@@ -1,15 +1,17 @@
-"""The table through which data disks, logs, alerts and backups add their resources to the plan of `up`."""
+"""The table through which data disks, images, logs, alerts and backups add their resources to the plan of `up`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from bootstrap.agent.health import Note
 from bootstrap.agent.protocol.control import Control
 from bootstrap.core.plan.disks import plan_disks
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Planned
 from bootstrap.providers.base import Instance, Provider
+from bootstrap.providers.images import HasImages, is_family, withdrawn_error
 from bootstrap.providers.logs import StoresLogs
 from bootstrap.swarm.alerts import plan_alerts
 from bootstrap.swarm.backups import plan_backups
@@ -42,6 +44,18 @@ def _plan_disks(facts: PlanFacts) -> Planned:
     return Planned(tuple(disks.desired), tuple(disks.existing), tuple(disks.refusals), notes)
 
 
+def _plan_images(facts: PlanFacts) -> Planned:
+    """No change can repair a template whose image was withdrawn, if the inventory names no family."""
+    single = [(pool, pool.image) for pool in facts.cluster.groups if pool.image and not is_family(pool.image)]
+    if not (single and facts.control and isinstance(facts.provider, HasImages)):
+        return Planned()
+    images = facts.provider.describe_images({image for _, image in single})
+    errors = tuple(withdrawn_error(pool, image) for pool, image in single if images[image].is_withdrawn)
+    if facts.cluster.is_strict:
+        return Planned(refusals=errors)
+    return Planned(notes=tuple(Note(error.code, None, error.what, error.fix).as_json() for error in errors))
+
+
 def _plan_logs(facts: PlanFacts) -> Planned:
     if not (facts.cluster.logs_in_cloud and isinstance(facts.provider, StoresLogs)):
         return Planned()
@@ -59,6 +73,7 @@ def _plan_backups(facts: PlanFacts) -> Planned:
 
 FEATURES = (
     Feature(_plan_disks),
+    Feature(_plan_images),
     Feature(_plan_logs),
     Feature(_plan_alerts, lambda cluster: "alerts" if cluster.alerts else None),
     Feature(_plan_backups, lambda cluster: "backups" if cluster.data_backups else None),

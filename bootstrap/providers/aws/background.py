@@ -8,7 +8,7 @@ from typing import Any
 from bootstrap.agent.aws.snapshots import describe_snapshots
 from bootstrap.clouds.aws import AwsError
 from bootstrap.clouds.reads import read_all
-from bootstrap.model.cluster import Cluster
+from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.providers.aws.context import AwsContext, call_or_empty
 from bootstrap.providers.aws.machines.group_settings import OWN_HOOKS, find_hooks
 from bootstrap.providers.aws.machines.instances import find_machines
@@ -85,6 +85,18 @@ def find_suspensions(context: AwsContext) -> Iterator[Setback]:
             fix = f"aws autoscaling resume-processes {options} {' '.join(process['ProcessName'] for process in suspended)}"
             stops = any(process["ProcessName"] == "Launch" for process in suspended)
             yield Setback("scaling", pool_of(context.cluster, name), f"group {name} {effect}: {why}", fix, stops)
+
+
+def find_protections(context: AwsContext) -> Iterator[Setback]:
+    """The workers that their group skips when it shrinks or refreshes its machines."""
+    for group in find_groups(context):
+        name = group["AutoScalingGroupName"]
+        pool = pool_of(context.cluster, name)
+        ids = [member["InstanceId"] for member in group["Instances"] if member.get("ProtectedFromScaleIn")]
+        if ids and pool != MANAGERS:
+            options = f"--region {context.aws.region} --auto-scaling-group-name {name} --instance-ids {' '.join(ids)}"
+            fix = f"if you do not need that, run `aws autoscaling set-instance-protection {options} --no-protected-from-scale-in`"
+            yield Setback("protection", pool, f"group {name} protects {', '.join(ids)} from a scale-in or refresh", fix)
 
 
 def find_foreign_hooks(context: AwsContext) -> Iterator[Setback]:

@@ -197,7 +197,8 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
 
     def setbacks(self) -> Sequence[Setback]:
         failed = background.find_failed_snapshots(self.cluster, self._context, self.disks)
-        return [*background.find_suspensions(self._context), *background.find_foreign_hooks(self._context), *failed]
+        risks = [*background.find_foreign_hooks(self._context), *background.find_protections(self._context)]
+        return [*background.find_suspensions(self._context), *risks, *failed]
 
     def sizes(self) -> Mapping[str, int]:
         context = self._context

@@ -23,7 +23,7 @@ tar -chf - $programs $(ldd $programs | sed '/:$/d' | grep -o '/[^ :]*lib[^ ]*' |
 sleep 20
 """
 # A second signal ends it at once, as it does many programs.
-WORK = """127.0.0.1:1/tiny:1 sh -c 'trap "trap \\"exit 2\\" TERM; sleep 15 & wait; exit 0" TERM; while :; do sleep 1; done'"""
+WORK = """127.0.0.1:1/tiny:1 sh -c 'trap "trap \\"exit 2\\" TERM; sleep ${{STOP:-15}} & wait; exit 0" TERM; while :; do sleep 1; done'"""
 CREATE = "docker service create -dq --no-resolve-image --stop-grace-period 30s --name {} {} " + WORK
 SERVICES = {"plain": "--replicas 2", "global": "--mode global", "roomless": "--replicas 2 --reserve-memory 600M"}
 FOLLOW = "docker events -f event=die --format '{{.Actor.Attributes.name}} {{.Actor.Attributes.exitCode}}' >/run/ends"
@@ -62,7 +62,7 @@ class Pool:
         def look():
             for key, file in files.items():
                 with suppress(OSError, BootstrapError):
-                    seen[key] = {(line.split(".")[0], line.split()[-1]) for line in file.read_text().splitlines()}
+                    seen[key] = [(line.split(".")[0], line.split()[-1]) for line in file.read_text().splitlines()]
 
         with moves.repeating(look, 0.1):
             yield seen
@@ -117,4 +117,11 @@ def test_no_task_is_killed(pool, way):
     with pool.endings(workers) as seen:
         getattr(pool, way)(workers[0])
         gone = eventually("a worker has left", lambda: pool.list_gone(workers), LIMIT)
-    assert [seen[key] for key in gone] == [{(name, "0") for name in SERVICES}] * len(gone)
+    assert [set(seen[key]) for key in gone] == [{(name, "0") for name in SERVICES}] * len(gone)
+
+
+def test_slow_tasks_on_a_spot_machine_do_not_wait_for_each_other(pool):
+    workers = pool.fill(2, {"slow": "--replicas 6 --stop-grace-period 2m --env STOP=55"})
+    with pool.endings(workers) as seen:
+        pool.spot(workers[0])
+    assert [code for _, code in seen[workers[0]["id"]]] == ["0"] * 3
