@@ -28,6 +28,7 @@ VERBS = {  # the changes of each kind of resource
     "node": ("update", "delete"),  # a node is created when it joins
     "agent": ("update",),  # a machine installs its first agent when it boots
     "swarm": ("update",),
+    "agent-file": ("create",),
     "homes": ("update",),
     "fabric": ("create", "update", "delete"),
     "control": ("create", "update", "delete"),

@@ -29,8 +29,10 @@ from bootstrap.providers.control import change
 from bootstrap.providers.local import control
 from bootstrap.providers.local import host as local_host
 from bootstrap.providers.local import lan as local_lan
-from bootstrap.providers.local.provider import LocalProvider
+from bootstrap.providers.local.provider import TARGET, LocalProvider
 from bootstrap.remote.runner import Result
+from bootstrap.userdata import current_hashes
+from bootstrap.userdata.script import _HASH_LABEL
 from tests.fakes.clock import FakeClock
 from tests.fakes.provider import FakeRunner, World, node
 
@@ -190,7 +192,8 @@ class WorldProvider(LocalProvider):
     world: World
 
     def scripts(self) -> Mapping[str, str]:
-        return {one.name: f"#!/bin/sh\n# {one.name}\n" for one in self.cluster.groups}  # because rendering is slow
+        hashes = {one.name: next(iter(current_hashes(self.cluster, one, TARGET))) for one in self.cluster.groups}
+        return {name: f"#!/bin/sh\n{_HASH_LABEL}{own}\n" for name, own in hashes.items()}  # because rendering is slow
 
     def runner(self, instance: Instance) -> FakeRunner:
         self.world.control = dict(control.read(self.cluster.name) or {})  # as the leader does

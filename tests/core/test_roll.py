@@ -11,7 +11,7 @@ from itertools import product
 import pytest
 
 from bootstrap.core.events import Event, Note
-from bootstrap.core.operations.roll import NewMachines, OutdatedMember, Step, all_steps, find_outdated, plan_roll, roll
+from bootstrap.core.operations.roll import NewMachines, OutdatedMember, Step, all_steps, plan_roll, roll
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role, Size
@@ -389,7 +389,7 @@ def test_an_election_does_not_make_machines_look_broken(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(Session, "ask", ask_between_elections)
 
-    assert [each.works for each in find_outdated(one, None)] == [True] * 4
+    assert [each.works for each in NewMachines().find(one, None)] == [True] * 4
 
 
 def test_a_machine_that_fails_after_the_check_gets_time_to_recover(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -29,7 +29,10 @@ def cluster(*pools: Pool, managers: int = 3, name: str = "prod", **settings: Any
 def on_aws(spec: Cluster, **network: Any) -> Cluster:
     """The same cluster on AWS, in a new VPC."""
     block = AwsNetwork(**{"cidr": "10.20.0.0/16", "zones": spec.zones, "egress": "public", **network})
-    managers, *pools = (replace(one, machines=("t3.small",), image="ubuntu-24.04") for one in spec.groups)
+    managers, *pools = (
+        replace(one, machines=("t3.small",), image=one.image if str(one.image).startswith("ami-") else "ubuntu-24.04")
+        for one in spec.groups
+    )
     settings = AwsSettings(region=REGION, network=block)
     return replace(spec, provider="aws", managers=managers, pools=tuple(pools), settings=settings)
 

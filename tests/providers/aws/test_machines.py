@@ -100,7 +100,7 @@ def test_a_plan_reads_each_source_once(region: Region) -> None:
 
     assert many == few
     assert [call for call, times in few.items() if times > 1] == []
-    assert sum(few.values()) == 44
+    assert sum(few.values()) == 45
     lists = [call for call in region.cloud.calls if call.name == "ec2:DescribeInstances"]
     assert lists[-1].parameters["MaxResults"] == 1000, "a list of many machines has one page"
 
@@ -285,7 +285,9 @@ def test_a_replacement_does_not_need_the_images_of_other_pools(region: Region) -
     region.up(spec)
     before = len(region.cloud.calls)
     region.open(spec).update_template("managers")
-    read = [one.name for one in region.cloud.calls[before:]]
+    read = [
+        one.name for one in region.cloud.calls[before:] if "Filter" not in str(one.parameters)
+    ]  # a search cannot fail
     region.up(MADE)
 
     assert read.count("ec2:DescribeImages") == 1

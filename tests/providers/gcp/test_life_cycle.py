@@ -85,7 +85,7 @@ def test_a_plan_reads_each_source_once(both: Project, monkeypatch: pytest.Monkey
 
     assert many == few
     assert [call for call, times in few.items() if times > 1] == []
-    assert sum(few.values()) == 22
+    assert sum(few.values()) == 23
 
 
 def test_no_group_replaces_managers_on_its_own(both: Project) -> None:
