@@ -42,7 +42,7 @@ class HasImages(HasTemplates, Protocol):
 
 
 def is_family(image: str) -> bool:
-    """Whether the inventory's `image` stands for newer images over time."""
+    """Whether the inventory's `image` names a family, and not a single image."""
     return not image.startswith(("ami-", "projects/")) or "/images/family/" in image
 
 

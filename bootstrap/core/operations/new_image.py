@@ -58,7 +58,7 @@ class NewImages(NewMachines):
 
 
 def with_guard(session: Session) -> Session:
-    """Nobody reads the warnings of a scheduled run, so the guard for data also applies to version 1 of the inventory."""
+    """A warning does not stop a scheduled run, so the guard for data also applies to version 1 of the inventory."""
     return replace(session, cluster=replace(session.cluster, version=STRICT_VERSION))
 
 

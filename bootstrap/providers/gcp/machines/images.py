@@ -71,7 +71,12 @@ def retry_failed(context: GcpContext, group: str, template: str) -> None:
         if member.get("lastAttempt") and not member.get("instanceStatus")
     )
     if urls := [member["instance"] for member in failing if _template_of(member) != last_part(template)]:
-        change_members(context, group, "recreate_instances", urls)
+        try:
+            change_members(context, group, "recreate_instances", urls)
+        except GcpError as error:
+            if error.status != 400:  # Google does not document this call for a machine that does not exist
+                raise
+            context.warn(f"the missing machines of {last_part(group)} keep their earlier template: {error.what}")
 
 
 def _template_of(member: Mapping[str, Any]) -> str:
