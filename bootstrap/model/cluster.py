@@ -300,7 +300,7 @@ class Stack:
     derived: Mapping[str, str] = field(default_factory=dict, repr=False)  # additional variables in `texts`
     beside: tuple[tuple[str, Secret], ...] = ()  # (name, text) of env files
     objects: tuple[StackFile, ...] = ()
-    extended: tuple[str, ...] = ()  # texts of files with services that others extend
+    extended: tuple[str, ...] = ()  # texts of included files, and of those with services that others extend
     # (80, "tcp", ingress) by service
     ports: Mapping[str, tuple[tuple[int, str, bool], ...]] = field(default_factory=dict)
     replicas: Mapping[str, tuple[int, str]] = field(default_factory=dict)  # by service, with its variable in `scalable`

@@ -314,3 +314,10 @@ def test_an_env_file_is_utf_8_in_any_locale(project):
     env = {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"}
     argv = [sys.executable, "-m", "bootstrap", "validate", project.folder / "i.yml"]
     assert subprocess.run(argv, env=env, capture_output=True, check=False).returncode == 0
+
+
+@pytest.mark.parametrize(("create", "codes"), [(True, []), (False, ["E001"])])
+def test_a_folder_that_compose_would_not_create_is_no_volume(project, create, codes):
+    mount = {"type": "bind", "source": "./data", "target": "/data", "bind": {"create_host_path": create}}
+    project.read({"volumes": [mount]})
+    assert project.codes == codes

@@ -15,7 +15,7 @@ from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.source import Unreadable, read_text
 
 PROFILES = "COMPOSE_PROFILES"
-_MAX_DEPTH = 20  # more levels of `extends` than this mean a loop
+MAX_DEPTH = 20  # more levels of `extends` or `include` than this mean a loop
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ def report_unreadable(node: Node, path: Path, error: Unreadable) -> None:
 
 @dataclass
 class Extensions:
-    """Resolves `extends`. `texts` collects the text of a file for each service that is taken from it."""
+    """Resolves `extends`. `texts` collects the text of a file each time that it is read."""
 
     variables: Substitution
     texts: list[str] = field(default_factory=list)
@@ -67,7 +67,7 @@ class Extensions:
         extending = {name: service for name, service in document.services.items() if "extends" in service.entries}
         for name, service in extending.items():
             extends = service.entries["extends"]
-            if depth > _MAX_DEPTH:
+            if depth > MAX_DEPTH:
                 extends.report("E064", f"service {quoted(name)} extends itself", "remove one `extends`")
                 raise Aborted
             yield from self.split(*self._base(document, home, name, extends), depth + 1)
@@ -79,7 +79,7 @@ class Extensions:
         wanted, folders = self.variables.expand(extends.get("service") or extends), document.folders
         if (file := extends.get("file")) and file.text:
             path = document.find(self.variables.expand(file))
-            home, folders = self._read(file, path), (path.parent,)
+            home, folders = self.read(file, path), (path.parent,)
         base = home.get("services", wanted)
         if base is None:
             what = f"service {quoted(name)} extends {quoted(wanted)}, which is not in {Path(home.file.name).name}"
@@ -87,7 +87,8 @@ class Extensions:
             raise Aborted
         return Document(home.changed({}).with_entry(("services", name), base), folders), home
 
-    def _read(self, node: Node, path: Path) -> Node:
+    def read(self, node: Node, path: Path) -> Node:
+        """The root of the file that `node` names. Aborted if it is unreadable."""
         if path not in self._files:
             try:
                 text = read_text(path)[0]

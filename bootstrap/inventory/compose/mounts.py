@@ -82,6 +82,12 @@ def _short(node: Node) -> Node:
     return node
 
 
+def _check_creation(node: Node) -> Node | None:
+    """The translation of a folder needs `create_host_path`. Docker ignores it."""
+    rule = boolean if node.file.findings.translates else harmless(hint="remove it, and create the path on every node")
+    return rule(node)
+
+
 _TYPE = choice("volume", "bind", "tmpfs", "npipe", "cluster", "image")
 _PROPAGATION = choice(*_PROPAGATIONS, fold=True)
 _LONG = block(
@@ -95,7 +101,7 @@ _LONG = block(
             {
                 "propagation": lambda node: node if node.value == "" else _PROPAGATION(node),
                 "selinux": harmless(),
-                "create_host_path": harmless(hint="remove it, and create the path on every node"),
+                "create_host_path": _check_creation,
             },
             strict=False,
         ),

@@ -23,6 +23,7 @@ from bootstrap.inventory.compose.differences import check_development, check_unr
 from bootstrap.inventory.compose.documents import PROFILES, Document, Extensions, apply_profiles
 from bootstrap.inventory.compose.environment import Environments, Value, read_values
 from bootstrap.inventory.compose.homes import check_homes
+from bootstrap.inventory.compose.includes import Includes
 from bootstrap.inventory.compose.merged import Merged, Service, merge
 from bootstrap.inventory.compose.migrations import Order, take_order, without_following
 from bootstrap.inventory.compose.mounts import shorten_sources
@@ -190,10 +191,12 @@ class _Reader:
         self.translated = Translated()
         self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
         self.environments, self.dotenv = Environments(variables), dict[str, Value]()
+        self.includes = Includes(self.extensions)
 
     def read_project(self, name: str, directory: Path, env_file: str, usual: Path) -> tuple[Problem, ...]:
         """Add the variables of the project's env file to those that are not set yet. Returns why it is unreadable."""
         path = directory / env_file
+        self.includes.dotenv = directory / (env_file or usual)
         if env_file and os.path.normpath(path) != os.path.normpath(directory / usual):
             self.environments.replaced = directory / usual
         file = File(str(path), self.findings)
@@ -254,8 +257,9 @@ class _Reader:
         check_tokens(file, text)
         check_urls(file, text)
         try:
-            root = parse(file, text)
-            for document in self.extensions.split(Document(root, folders), root):
+            whole = Document(parse(file, text), folders)
+            parts = self.includes.split(whole) if self.findings.translates else [whole]
+            for document in (document for part in parts for document in self.extensions.split(part, part.root)):
                 if self.findings.translates:
                     shorten_sources(document.root)
                 self.variables.scan(document.root)

@@ -317,7 +317,7 @@ _CONTENT = _keys("file environment template_driver", optional(word))
 DOCUMENT = block(
     {
         **_keys("version name", dropped(optional(word))),
-        "include": refused("list the files under the stack's `files` in the inventory"),
+        "include": refused("list the files under the stack's `files`, or use `compose: true` with `version: 2`"),
         "models": refused("remove it"),
         "services": named(then(_SERVICE, _move_keys)),
         "networks": map_of(_or_empty(then(_NETWORK, _replace_bridge))),

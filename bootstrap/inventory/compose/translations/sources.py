@@ -179,6 +179,8 @@ def _judge_empty(path: Path, written: Sequence[Mount]) -> str:
     is_file = _FILE_NAME.fullmatch(path.name) or any(
         _FILE_NAME.fullmatch(posixpath.basename(own.target)) for own in written
     )
+    if not os.path.lexists(path) and any(own.node.text_at("bind", "create_host_path") == "false" for own in written):
+        raise MissingFile("E001", "it does not exist", "create it, or remove `create_host_path`")
     if written and (not is_file or any(mount.source.endswith("/") for mount in written)):
         return DATA
     if not written and os.path.lexists(path) and not is_file:
