@@ -32,9 +32,7 @@ USERS = {
     "etc/group": "root:x:0:\npostgres:x:70:\nmysql:x:71:\n",
 }
 PG_BIN = "usr/lib/postgresql/17/bin"
-MODULES = (
-    "btree_gist citext dict_snowball hstore pg_trgm pgcrypto plpgsql unaccent utf8_and_iso8859_1 utf8_and_win uuid-ossp"
-)
+MODULES = "btree_gist citext dict_snowball hstore pg_trgm pgcrypto plpgsql unaccent utf8_and_iso8859_1 utf8_and_win uuid-ossp vector"
 START_POSTGRES = """\
 #!/bin/sh
 set -e
@@ -43,6 +41,9 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
   initdb --no-locale --no-sync -E UTF8 -U "${POSTGRES_USER:-postgres}" --pwfile /tmp/password -A trust
   echo 'host all all all scram-sha-256' >>"$PGDATA/pg_hba.conf"
   [ -z "${POSTGRES_DB:-}" ] || echo "create database $POSTGRES_DB" | postgres --single postgres
+  for script in /docker-entrypoint-initdb.d/*.sql; do
+    [ ! -e "$script" ] || postgres --single -j "${POSTGRES_DB:-postgres}" <"$script"
+  done
 fi
 exec postgres -h '*' -c shared_buffers=16MB -c jit=off "$@"
 """
@@ -67,8 +68,9 @@ START_MYSQL = """\
 set -e
 options='--basedir=/opt --datadir=/var/lib/mysql --lc-messages-dir=/opt/share/mysql --secure-file-priv=NULL --mysqlx=0'
 [ ! -e /var/lib/mysql/mysql ] || exec mysqld $options --skip-name-resolve
-{ echo "create user root@'%' identified by '${MYSQL_ROOT_PASSWORD:-$RANDOM$RANDOM}';"
-  echo "grant all on *.* to root@'%' with grant option;"
+[ -z "${MYSQL_RANDOM_ROOT_PASSWORD:-}" ] || MYSQL_ROOT_PASSWORD=$RANDOM$RANDOM
+{ [ "${MYSQL_ROOT_HOST:-}" = localhost ] ||
+    echo "create user root@'%' identified by '$MYSQL_ROOT_PASSWORD'; grant all on *.* to root@'%' with grant option;"
   echo "create database $MYSQL_DATABASE;"
   [ -z "${MYSQL_USER:-}" ] || echo "create user $MYSQL_USER identified by '$MYSQL_PASSWORD'; grant all on $MYSQL_DATABASE.* to $MYSQL_USER;"
 } >/tmp/init.sql
@@ -237,7 +239,7 @@ def outside(folder, size="512m"):
     """The store has `size` bytes in memory."""
     programs = extract(
         "trixie",
-        "restic,postgresql-17,postgresql-17-timescaledb,mariadb-server,busybox-static,bash,dash,sed",
+        "restic,postgresql-17,postgresql-17-pgvector,postgresql-17-timescaledb,mariadb-server,busybox-static,bash,dash,sed",
         folder / "trixie",
     )
     images, files, rclone = ImageFolder(folder / "images"), folder / "store", find_rclone(folder)

@@ -14,22 +14,24 @@ from tests.lab.live import output_of
 SCHEMAS = Path(__file__).with_name("schemas")
 PASSWORD = "canary-of-the-database"
 QUICK = {"interval": "5s", "start_period": "5m", "start_interval": "500ms"}
-KINDS = {"pg": "postgres", "maria": "mariadb", "my": "mysql", "wp": "mysql"}
+KINDS = {"pg": "postgres", "maria": "mariadb", "my": "mysql", "wp": "mysql", "random": "mysql", "local": "mysql"}
 _MYSQL = {"image": "mysql:8", "healthcheck": {"test": "nc 127.0.0.1 3306 -e true", **QUICK}}
+_WITH_USER = {"MYSQL_DATABASE": "orders", "MYSQL_USER": "wp", "MYSQL_PASSWORD": PASSWORD}
 SERVICES = {
     "pg": {"image": "postgres:17", "command": ["/start", "-c", "shared_preload_libraries=timescaledb"],
            "environment": {"POSTGRES_PASSWORD": PASSWORD}, "healthcheck": {"test": "pg_isready -h 127.0.0.1", **QUICK}},
     "maria": {**_MYSQL, "image": "mariadb:11", "secrets": ["login"],
               "environment": {"MARIADB_ROOT_PASSWORD_FILE": "/run/secrets/login", "MARIADB_DATABASE": "orders"}},
     "my": {**_MYSQL, "environment": {"MYSQL_ROOT_PASSWORD": PASSWORD, "MYSQL_DATABASE": "orders"}},
-    "wp": {**_MYSQL, "environment": {"MYSQL_RANDOM_ROOT_PASSWORD": "1", "MYSQL_DATABASE": "orders", "MYSQL_USER": "wp",
-                                     "MYSQL_PASSWORD": PASSWORD}},
+    "wp": {**_MYSQL, "environment": {"MYSQL_RANDOM_ROOT_PASSWORD": "1", **_WITH_USER}},
+    "random": {**_MYSQL, "environment": {"MYSQL_ROOT_PASSWORD": PASSWORD, "MYSQL_RANDOM_ROOT_PASSWORD": "no", **_WITH_USER}},
+    "local": {**_MYSQL, "environment": {"MYSQL_ROOT_PASSWORD": PASSWORD, "MYSQL_ROOT_HOST": "localhost", **_WITH_USER}},
 }  # fmt: skip
 CLIENTS = {
     "pg": "psql -U postgres -XqAt -v ON_ERROR_STOP=1",
     "maria": "mariadb -uroot -N orders",
     "my": "mysql -uroot -N orders",
-    "wp": f"mysql -uwp -p{PASSWORD} -N orders",
+    **dict.fromkeys(("wp", "random", "local"), f"mysql -uwp -p{PASSWORD} -N orders"),
 }
 _OPTIONS = "--skip-comments --no-tablespaces --routines --events --hex-blob orders"
 DUMPERS = {

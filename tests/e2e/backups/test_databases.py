@@ -53,3 +53,26 @@ def test_all_objects_and_rows_come_back(outside, tmp_path):
             shop.sql(key, "alter user clerk account unlock; revoke drop on orders.* from clerk")
             assert shop.restore(f"{key}_db", "--skip-test", "--no-save")["locked_accounts"] == []
             assert not {"ALL", "DROP,"} & set(shop.sql(key, "show grants for clerk").split())
+
+
+# The index is created on the empty table, as a migration does. Built in parallel, it would need more than /dev/shm has.
+VECTORS = """\
+alter system set maintenance_work_mem = '256MB';
+select pg_reload_conf();
+create extension vector;
+create table orders (id int, embedding vector(384)) with (parallel_workers = 2);
+create index on orders using hnsw (embedding vector_l2_ops) with (m = 2, ef_construction = 4);
+insert into orders select id, array_fill(id, array[384]) from generate_series(1, 6000) id;
+"""
+
+
+def test_a_locked_root_and_a_vector_index_do_not_stop_a_restore(outside, tmp_path):
+    table = "create table orders (id int); insert into orders values (6000)"
+    schemas = {"pg": VECTORS, "random": table, "local": table}
+    with Shop("bk-images", tmp_path, outside, schemas).existing() as shop:
+        for key, schema in schemas.items():
+            shop.sql(key, schema)
+            shop.back_up(f"{key}_db")
+            shop.sql(key, "drop table orders")
+            shop.restore(f"{key}_db")
+            assert shop.sql(key, "select max(id) from orders") == "6000"
