@@ -130,13 +130,26 @@ def _remove_guarded(
     answer = _empty(context, node.id, timeout, if_silent) if node.state in workload.PRESENT else {"emptied": True}
     if if_silent == RETURN and answer.get("unconfirmed"):
         return {**answer, "removed": False}
-    if node.member:  # the samples may have become too old during the drain
-        _wait_for_guard(context, watch, watch.control, node.id, proven)
-    own_id = observe(context).node_id
-    demote_and_remove(
-        context, node, own_id, lambda: watch.refusal(context.store.read()[0], node.id, proven), force=True
-    )
+    _remove_when_allowed(context, watch, node, proven)
     return answer
+
+
+def _remove_when_allowed(context: Context, watch: Watch, node: Node, proven: Set[str]) -> None:
+    """The guard's samples can become too old during the drain, and on a busy machine while the lease is taken."""
+
+    def gate() -> str | None:
+        return watch.refusal(context.store.read()[0], node.id, proven)
+
+    for tries_left in reversed(range(_MAX_TRIES)):
+        if node.member:
+            _wait_for_guard(context, watch, watch.control, node.id, proven)
+        try:
+            demote_and_remove(context, node, observe(context).node_id, gate, force=True)
+        except Refused as error:
+            if error.code != "guard" or not tries_left:
+                raise
+        else:
+            return
 
 
 def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:

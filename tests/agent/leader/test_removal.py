@@ -378,3 +378,21 @@ def test_the_removal_of_a_manager_that_is_off_does_not_wait_in_vain(cluster: Clu
         removal.remove(cluster.leader.context, node_id(cluster, "i-03"), 60)
 
     assert cluster.clock.now() - begun < 60
+
+
+def test_a_removal_waits_again_if_the_samples_became_old_while_it_took_the_lease(tmp_path, monkeypatch):
+    cluster = Cluster(tmp_path, managers=4, workers=0)
+    cluster.store.control["managers_target"] = 4
+    cluster.run(90)
+    cluster.clock.meanwhile = cluster.speak
+    cluster.store.control["managers_target"] = 3
+    target = next(host.engine.node_id for host in cluster.hosts.values() if host is not cluster.leader)
+    take, delays = Lease.take, [60]
+
+    def take_slowly(lease):
+        cluster.clock.sleep(delays.pop() if delays else 0)
+        return take(lease)
+
+    monkeypatch.setattr(Lease, "take", take_slowly)
+    assert removal.remove(cluster.leader.context, target, 60)["removed"]
+    assert delays == []
