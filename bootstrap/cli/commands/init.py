@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
@@ -49,38 +50,50 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     """
     if str(file) == "-":
         raise UsageError("cannot write the inventory to stdout", where="-", fix="give a file name, such as prod.yml")
-    compose = _find_compose_file(file.parent)
+    files = _find_compose_files(file.parent)
     text = _named(inventory.starter(provider, trial=trial), file.stem)
-    has_disk = compose is not None and _needs_disk(provider, compose)
+    has_disk = bool(files) and _needs_disk(provider, file.parent, files)
     text = add_data_pool(text, trial=trial) if has_disk else text
-    text = _add_stack(text, compose) if compose else text
+    text = _add_stack(text, file.parent, files) if files else text
     settings = list(provider_named(provider).read_user_settings(os.environ))
     for setting in settings:
         text = _set_value(text, f"  {setting.key}", setting.value) if setting.value else text
     _create(file, text)
     for setting in settings:
         _report_source(run, f"{provider}.{setting.key}", setting)
-    wrote = f"wrote {file}" + (f" with a stack for {compose.name}" if compose else "")
+    for override in file.parent.glob("*compose.override.y*ml") if files else ():
+        if override.name not in files:
+            run.say(f"{override.name} is left out; add it to `files` unless it is for development", level="warning")
+    wrote = f"wrote {file}" + (f" with a stack for {', '.join(files)}" if files else "")
     wrote += " and a data disk for its volumes" if has_disk else ""
     text = f"{wrote}; check its settings; next: bootstrap up {shlex.quote(str(file))}"
     run.emit({"file": str(file), "provider": provider}, text)
 
 
-def _find_compose_file(folder: Path) -> Path | None:
-    return next((folder / name for name in COMPOSE_FILES if os.path.isfile(folder / name)), None)  # noqa: PTH113 - Path.is_file can fail
+def _read_dotenv(folder: Path) -> dict[str, str]:
+    """Its values as they are written; none if it is unreadable, which `validate` reports."""
+    with suppress(OSError, Unreadable):
+        entries = parse_dotenv(decode_text((folder / ".env").read_bytes(), errors="replace"))
+        return {entry.name: entry.template or "" for entry in entries}
+    return {}
 
 
-def _needs_disk(provider: str, compose: Path) -> bool:
+def _find_compose_files(folder: Path) -> list[str]:
+    if listed := _read_dotenv(folder).get("COMPOSE_FILE"):
+        return listed.split(":")
+    return [name for name in COMPOSE_FILES if os.path.isfile(folder / name)][:1]  # noqa: PTH113 - Path.is_file can fail
+
+
+def _needs_disk(provider: str, folder: Path, files: list[str]) -> bool:
     on_cloud = provider_named(provider).machine_type is not None
-    return on_cloud and needs_home(_name_project(compose), compose, os.environ)
+    return on_cloud and needs_home(_name_project(folder / files[0]), folder, files, os.environ)
 
 
 def _name_project(compose: Path) -> str:
     """The name that Compose gives the project, so that the stack finds its volumes on a server that has run it."""
-    with suppress(OSError, Unreadable):
-        for entry in parse_dotenv(decode_text(compose.with_name(".env").read_bytes(), errors="replace")):
-            if entry.name == "COMPOSE_PROJECT_NAME" and entry.template and re.fullmatch(STACK_NAME, entry.template):
-                return entry.template
+    named = _read_dotenv(compose.parent).get("COMPOSE_PROJECT_NAME", "")
+    if re.fullmatch(STACK_NAME, named):
+        return named
     with suppress(OSError):
         pattern = rf"""(?m)^name: +["']?({STACK_NAME})["']?\s*(#.*)?$"""
         if match := re.search(pattern, compose.read_text(errors="replace")):
@@ -89,8 +102,9 @@ def _name_project(compose: Path) -> str:
     return name if re.fullmatch(STACK_NAME, name) else "app"
 
 
-def _add_stack(text: str, compose: Path) -> str:
-    stack = f"stacks:\n  {_quote(_name_project(compose))}:\n    files: [{compose.name}]\n"
+def _add_stack(text: str, folder: Path, files: list[str]) -> str:
+    listed = ", ".join(name if re.fullmatch(r"[\w./-]+\.ya?ml", name) else json.dumps(name) for name in files)
+    stack = f"stacks:\n  {_quote(_name_project(folder / files[0]))}:\n    files: [{listed}]\n"
     stack += "    compose: true         # read and run it as `docker compose` does\n"
     hints = "    # env_file: .env.production  # list it in .gitignore and .dockerignore\n"
     hints += "    # registry: ghcr.io/acme     # for the images that `up` builds; clouds and `autoscale` require it\n"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from bootstrap.inventory.compose.reading import Project, read_stack
@@ -24,13 +24,13 @@ _ENTRY = """\
 """
 
 
-def needs_home(stack: str, compose: Path, environ: Mapping[str, str]) -> bool:
+def needs_home(stack: str, folder: Path, files: Sequence[str], environ: Mapping[str, str]) -> bool:
     """Whether one of its volumes needs a home. False if it cannot be read, which `validate` reports."""
     try:
-        text, _ = read_text(compose)
+        texts = [(name, read_text(folder / name)[0]) for name in files]
     except Unreadable:
         return False
-    reading = read_stack(stack, [(compose.name, text)], {}, environ, compose.parent, project=Project(), strict=True)
+    reading = read_stack(stack, texts, {}, environ, folder, project=Project(), strict=True)
     return any(user["pinned"] for user in reading.stack.users)
 
 

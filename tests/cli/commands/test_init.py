@@ -167,3 +167,15 @@ def test_a_path_that_is_not_a_file_leaves_the_example(init, tmp_path, path):
     os.mkfifo(tmp_path / "pipe")
 
     assert init("aws", AWS_CONFIG_FILE=path)[0].settings.region == "eu-central-1"
+
+
+def test_the_stack_gets_the_files_that_compose_reads(init):
+    files = {
+        "compose.yml": "services: {web: {image: 'web:1'}}",
+        "db.yml": DATABASE,
+        ".env": "COMPOSE_FILE=compose.yml:db.yml",
+    }
+    cluster, messages = init("aws", files={**files, "compose.override.yml": "services: {}"})
+    assert [name for name, _ in cluster.stacks[0].files] == ["compose.yml", "db.yml"]
+    assert any(pool.disks for pool in cluster.pools)
+    assert "compose.override.yml is left out" in messages
