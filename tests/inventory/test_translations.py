@@ -30,13 +30,14 @@ class Project:
             (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
             (self.folder / name).write_text(text)
 
-    def read(self, *documents, version=2, compose=True, **others):
-        """Each document has the keys of the service `web`. The first one also has the `others`."""
+    def read(self, *documents, version=2, compose=True, top=(), **others):
+        """Each document has the keys of the service `web`. The first one also has the `others`, and the keys `top`."""
         first = {
             "web": {"image": "x:1", **documents[0]},
             **{name: {"image": "x:1", **own} for name, own in others.items()},
         }
         texts = [{"services": own} for own in (first, *({"web": web} for web in documents[1:]))]
+        texts[0].update(top)
         files = {f"c{number}.yml": json.dumps(text) for number, text in enumerate(texts)}
         self.write({**files, "i.yml": INVENTORY.format(version=version, files=list(files), compose=compose)})
         result = reading.read(self.folder / "i.yml", {})
@@ -321,3 +322,41 @@ def test_a_folder_that_compose_would_not_create_is_no_volume(project, create, co
     mount = {"type": "bind", "source": "./data", "target": "/data", "bind": {"create_host_path": create}}
     project.read({"volumes": [mount]})
     assert project.codes == codes
+
+
+BINDING = "com.docker.network.bridge.host_binding_ipv4"
+
+
+@pytest.mark.parametrize(
+    ("network", "codes"),
+    [
+        ({"driver": "bridge", "driver_opts": {BINDING: "127.0.0.1"}}, ["E191"]),
+        ({"driver_opts": {BINDING: "0.0.0.0", "com.docker.network.bridge.name": "shop"}}, []),
+        ({"driver_opts": {"com.docker.network.bridge.enable_icc": "false"}}, ["E191"]),
+        ({"internal": True}, ["E191"]),
+        ({"driver": "macvlan"}, ["E191"]),
+    ],
+)
+def test_a_network_that_keeps_a_port_private_is_refused(project, network, codes):
+    project.read({"ports": ["5432:5432"]}, top={"networks": {"default": network}})
+    assert project.codes == codes
+
+
+@pytest.mark.parametrize(("version", "is_refused"), [(1, False), (2, True)])
+def test_a_bridge_on_loopback_is_also_refused_in_a_stack_file(project, version, is_refused):
+    top = {"networks": {"default": {"driver_opts": {BINDING: "127.0.0.1"}}}}
+    project.read({"ports": ["5432:5432"]}, top=top, version=version, compose=False)
+    assert ("E191" in project.codes) == is_refused
+
+
+@pytest.mark.parametrize(("device", "is_refused"), [("./data", True), ("${PWD}/data", True), ("/srv/data", False)])
+def test_a_volume_cannot_be_a_folder_of_the_project(project, device, is_refused):
+    volume = {"driver_opts": {"type": "none", "o": "bind", "device": device}}
+    project.write({".env": "PWD=/home/jane/shop"})
+    project.read({"volumes": ["data:/data"]}, top={"volumes": {"data": volume}})
+    assert ("E191" in project.codes) == is_refused
+
+
+def test_the_zone_comes_from_the_file_that_all_nodes_have(project):
+    mounts = ["/etc/timezone:/etc/timezone:ro", "/etc/localtime:/etc/localtime:ro"]
+    assert (project.read({"volumes": mounts})["volumes"], project.codes) == (mounts[1:], [])

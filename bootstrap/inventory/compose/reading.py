@@ -34,7 +34,7 @@ from bootstrap.inventory.compose.placement import check_placement, list_constrai
 from bootstrap.inventory.compose.rules import apply
 from bootstrap.inventory.compose.schema import DOCUMENT
 from bootstrap.inventory.compose.syntax import parse, write
-from bootstrap.inventory.compose.translations.hosts import check_host_mounts
+from bootstrap.inventory.compose.translations.hosts import check_bridge_limits, check_declarations, check_host_mounts
 from bootstrap.inventory.compose.translations.table import translate
 from bootstrap.inventory.compose.updates import check_updates
 from bootstrap.inventory.compose.variables import NODE_VARIABLES, Substitution
@@ -76,6 +76,9 @@ class StackReading:
             check_room(self.merged, cluster, size_of)
         if cluster and self.findings.translates:
             check_host_mounts(self.merged, cluster)
+            check_declarations(self.merged)
+        if self.findings.strict:
+            check_bridge_limits(self.merged)
         return list(self.findings.problems.values())
 
 

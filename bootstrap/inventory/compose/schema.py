@@ -170,13 +170,23 @@ _AS_TMPFS = "write `{type: tmpfs, target: PATH}` under `volumes`"
 _AS_ALIASES = "use a common network, and `aliases` for other names"
 _AS_LIMITS = "use `deploy.resources`"
 
+_NETWORK_MODES = {
+    "host": "publish its `ports`, and let it reach other services by their names; or use an external network named `host`",
+    "none": "put it alone into a network with `internal: true`",
+}
+
+
+def _ignore_network_mode(node: Node) -> Node | None:
+    return ignored(text, _NETWORK_MODES.get(node.text, "remove it, and reach other services by their names"))(node)
+
+
 # What Docker's client accepts for a service, but does not pass on.
 _IGNORED: dict[str, Rule] = {
     "build": ignored(either(text, a_map=anything), "add `compose: true` to the stack, or push the image before `up`"),
     "container_name": translated(text, "remove it, and reach the service by its name"),
     "devices": ignored(list_of(either(text, a_map=anything)), "run this container outside the swarm if it needs them"),
     "expose": harmless(list_of(word), "remove it: services on the same network reach all ports of each other"),
-    "network_mode": ignored(text, "use `networks`, where an external network named `host` is the node's own"),
+    "network_mode": _ignore_network_mode,
     "privileged": ignored(boolean, "name the capabilities that the service needs in `cap_add`"),
     "shm_size": translated(_size_or_word, f"{_AS_TMPFS}, with the path /dev/shm"),
     "tmpfs": translated(_TEXT_OR_LIST, _AS_TMPFS),

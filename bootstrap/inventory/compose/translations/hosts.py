@@ -1,14 +1,26 @@
-"""Finds mounts that assume that all services run on one machine."""
+"""Finds mounts and networks that assume that all services run on one machine."""
 
 from __future__ import annotations
 
+import re
+
 from bootstrap.agent.protocol.homes import classify_folder
+from bootstrap.inventory.compose.declarations import list_networks
 from bootstrap.inventory.compose.merged import Merged, Service
 from bootstrap.inventory.compose.mounts import Mount
+from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.placement import count_nodes
 from bootstrap.model.cluster import Cluster
 
 _ON_NODE = "name a node that has it in `deploy.placement.constraints`"
+_BRIDGE = "com.docker.network.bridge."
+_IN_PROJECT = re.compile(r"\.|\$\{?PWD\b")
+# The options of a bridge that limit who reaches a container: the values that limit nothing, and the cure.
+_LIMITS = {
+    "host_binding_ipv4": ({"0.0.0.0", "::"}, "remove it, and remove the `ports` that must stay private"),  # noqa: S104 - compared only
+    "enable_icc": ({"true", "1"}, "remove it, and put the services into separate networks"),
+    "enable_ip_masquerade": ({"true", "1"}, "remove it, and write `internal: true`"),
+}
 
 
 def check_host_mounts(stack: Merged, cluster: Cluster) -> None:
@@ -27,3 +39,38 @@ def _check_mount(service: Service, mount: Mount, cluster: Cluster) -> None:
     elif classify_folder(mount.source, read_only=mount.read_only):
         what = "swarm neither creates this folder on a node, nor keeps the service with its data"
         mount.node.refuse("E191", what, f"use a named volume or a path in the project, such as ./data, or {_ON_NODE}")
+
+
+def check_declarations(stack: Merged) -> None:
+    networks = stack.declared.get("networks", {})
+    for network in networks.values():
+        _check_driver(network)
+    for service in stack.services:
+        is_closed = all(
+            key in networks and networks[key].text_at("internal") == "true" for key in list_networks(service)
+        )
+        for port in service.items("ports") if is_closed else ():
+            what = "Compose publishes no port of a service whose networks are all `internal`, but swarm does"
+            port.refuse("E191", what, "remove the port, or add a network that is not internal")
+    for volume in stack.declared.get("volumes", {}).values():
+        device = volume.get("driver_opts", "device")
+        if device and "bind" in volume.text_at("driver_opts", "o") and _IN_PROJECT.match(device.written):
+            device.refuse(
+                "E191", "the nodes do not have this folder", "remove `driver_opts`, so that it is a plain volume"
+            )
+
+
+def _check_driver(network: Node) -> None:
+    driver = network.get("driver")
+    if driver and driver.text in {"macvlan", "ipvlan"}:
+        hint = "create it for the swarm with `docker network create --scope swarm`, and write `external: true`"
+        driver.refuse("E191", "swarm needs the settings of this network on each node", hint)
+
+
+def check_bridge_limits(stack: Merged) -> None:
+    """An overlay network ignores them, so ports that are private in Compose would be public."""
+    for network in stack.declared.get("networks", {}).values():
+        for key, (harmless, hint) in _LIMITS.items():
+            option = network.get("driver_opts", _BRIDGE + key)
+            if option and option.text.lower() not in harmless:
+                option.refuse("E191", "swarm ignores this limit of a bridge", hint)

@@ -116,7 +116,7 @@ class _Folder:
             self._require_inside(path)
         if os.path.lexists(path) and not os.path.isdir(path):  # noqa: PTH112 - Path.is_dir can fail
             if written and _WRITTEN_FILE.fullmatch(path.name):
-                hint = f"{_VOLUME_HINT} at the folder above it, or add `:ro` if the service only reads it"
+                hint = f"keep the file in a folder, and {_VOLUME_HINT} there; or add `:ro` if the service only reads it"
                 raise _refuse("the service would write to this file, but it can only be read in a swarm", hint)
             return Source(name, FILES, {"": _read_file(path, name)})
         files, folders = self._list_folder(path, written)

@@ -27,6 +27,7 @@ from bootstrap.model.translated import DATA, AddedVolume
 
 _MAX_OBJECT_NAME = 60  # characters; swarm allows 64, and the agent appends a number
 _TMPFS_DEFAULTS = ("rw", "noexec", "nosuid", "nodev")
+_TIMEZONE = "/etc/timezone"
 _POSTGRES = "/var/lib/postgresql"
 _NEW_POSTGRES = re.compile(r"postgres(:latest|:alpine|:\d.*)?")
 # The `VOLUME` of official images that keep their data there. Only a node knows those of other images.
@@ -97,7 +98,7 @@ def mount_sources(service: Service, project: Project) -> Service:
         target = posixpath.normpath(mount.target)
         if source.kind == DATA:
             mounts[target] = _add_volume(
-                project, mount, AddedVolume(service.name, target, name_folder(source), source.name)
+                project, mount, AddedVolume(service.name, target, name_folder(source.name), source.name)
             )
             continue
         mounts[target] = None if "" in source.files else _mount(mount.node, "tmpfs", target, read_only=True)
@@ -109,8 +110,15 @@ def mount_sources(service: Service, project: Project) -> Service:
     return _with_mounts(service, mounts)
 
 
-def name_folder(source: Source) -> str:
-    return name_after("folder", source.name.removeprefix("./"))
+def name_folder(path: str) -> str:
+    """The key of the volume for a folder such as ./data."""
+    return name_after("folder", path.removeprefix("./"))
+
+
+def drop_timezone(service: Service, _: Project) -> Service:
+    """Newer systems lack this file, and swarm starts no task without it. /etc/localtime has the zone."""
+    is_mounted = any(mount.source == mount.target == _TIMEZONE for mount in service.mounts)
+    return _with_mounts(service, {_TIMEZONE: None}) if is_mounted else service
 
 
 def _list_visible(service: Service, target: str, source: Source) -> Iterator[tuple[str, Content]]:

@@ -20,6 +20,7 @@ TRANSLATIONS: tuple[Callable[[Service, Project], Service], ...] = (
     networks.await_links,  # links
     networks.add_aliases,  # container_name, links
     storage.mount_memory,  # tmpfs, shm_size
+    storage.drop_timezone,  # /etc/timezone
     storage.mount_sources,  # files and folders of the project
     storage.name_volumes,  # anonymous volumes
     lifetimes.allow_slow_start,  # healthcheck
