@@ -1,4 +1,4 @@
-"""Ten projects run under real Compose and under `up`, and their containers see the same, also after a second release."""
+"""Eleven projects run under real Compose and under `up`, and their containers see the same, also after a second release."""
 
 import json
 import shutil
@@ -15,10 +15,11 @@ pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1800)]
 CLUSTER = "witness"
 IMAGE = """\
 #!/bin/sh
-programs=$(for one in sh sleep cat getent ls df touch find sort stat; do which $one; done)
+programs=$(for one in sh sleep cat getent ls df touch find sort stat chown; do which $one; done)
 archive() { tar -chf - $programs /etc/apt/apt.conf.d $(ldd $programs | sed '/:$/d' | grep -o '/[^ :]*lib[^ ]*' | sort -u); }
 archive | docker import - localhost:1/tiny:1
 archive | docker import -c 'VOLUME /cache' - localhost:1/cache:1
+archive | docker import -c 'VOLUME /var/lib/mysql' - localhost:1/database:1
 """
 INVENTORY = """\
 version: {version}
@@ -29,6 +30,7 @@ pools: {{web: {{count: 1}}}}
 hooks: {{pre_join: [image.sh]}}
 stacks: {stacks}
 """
+ON_WORKER = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == worker"]}}
 NOTE = "echo $$RELEASE >>/data/rows"
 ROWS = "cat /data/rows"
 
@@ -79,6 +81,10 @@ PROJECTS = {
     "memory": (
         {"app": service(read_only=True, shm_size="256m", tmpfs=["/a:size=8m", "/b:size=4m,mode=770,uid=7,exec"])},
         "touch /a/new /b/new; df -m --output=size /dev/shm /a /b; stat -c %a,%u /b",
+    ),
+    "owner": (
+        {"app": service(NOTE, user="991", volumes=["./data:/data"], pre_start=[{"user": "0", "command": "chown 991 /data"}])},
+        "stat -c %u /data/rows",
     ),
     "variables": ({"app": service(environment={"A": "${NAME}, ${UNSET:-$$x}"}, expose=[80])}, 'echo "$A $RELEASE"'),
 }  # fmt: skip
@@ -135,12 +141,28 @@ def test_a_running_stack_loses_no_anonymous_files(face):
     assert "this release empties /cache" in face.release("--give-up", "old_app:anonymous")
 
 
+def test_no_command_deletes_a_database_in_the_volume_of_its_image(face):
+    for release in (1, 2):
+        face.write(release, {"db": {"app": service(image="localhost:1/database:1", deploy=ON_WORKER)}})
+        face.release("--give-up", "old")
+    face.look("db", "touch /var/lib/mysql/rows")
+
+    def is_refused(*words):
+        return face.json(*words, code=None)["error"]["code"] == "data_guard"
+
+    assert is_refused("rollback", "db", "--yes")
+    eventually("the node has reported it", lambda: is_refused("restart", "db_app"))
+    assert is_refused("replace", "witness-web-1", "--yes")
+    assert face.look("db", "ls /var/lib/mysql") == "rows"
+    face.json("rollback", "db", "--yes", "--give-up", "db_app:anonymous")
+
+
 def test_the_containers_see_what_they_see_with_compose(face, tmp_path):
     projects = {name: services for name, (services, _) in PROJECTS.items()}
     program = install_from_conda(tmp_path, "compose", "docker-compose") / "bin/docker-compose"
     for release in (1, 2):
         face.write(release, projects)
-        face.release("--give-up", "old")
+        face.release("--give-up", "old", "--give-up", "db")
         host = overlay.hosts(CLUSTER)[0]
         shutil.copy(program, inside(host, "/root/compose"))
 

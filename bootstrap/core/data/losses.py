@@ -29,7 +29,7 @@ _REFUSED = {
     Fate.LEFT: "its data would be left behind on {place}",
     Fate.DISPLACED: "its data is on {place}, where {services} could not run with these constraints, labels and availability",
     Fate.UNUSED: "it would not be mounted as before, so its data would be left behind on {place}",
-    Fate.DROPPED: "the database of {services} is not in its named volume, and would be deleted with its task",
+    Fate.DROPPED: "the database of {services} is not in a named volume, and would be deleted with its task",
     Fate.REMOVED: "its stack would be removed, because the inventory does not list it",
 }
 

@@ -164,9 +164,12 @@ class DataSurvey:
         return data._replace(place=machine.hostname, instance=machine.id) if machine else data
 
     def _list_anonymous(self) -> Iterator[Data]:
-        """It includes the services that are about to get their homes."""
+        """Databases of Compose projects, and of services that have a home or are about to get one."""
         nodes = {node["id"]: node for node in self.nodes}
-        stacks = {user["name"]: user["stack"] for user in self.mounted["users"] if self.list_protected(user)}
+        projects = {stack.name for stack in (self.cluster.whole or self.cluster).stacks if stack.compose}
+        services = self.view.services if self.view else ()
+        stacks = {service["name"]: str(service["stack"]) for service in services if service["stack"] in projects}
+        stacks |= {user["name"]: user["stack"] for user in self.mounted["users"] if self.list_protected(user)}
         for key, service, _ in (
             list_beside(stacks, self.view.swarm["machines"]) if self.view and self.is_guarded else ()
         ):

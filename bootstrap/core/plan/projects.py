@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from bootstrap.agent.data_guard import Data, Step, find_losses, is_given_up
@@ -10,6 +10,7 @@ from bootstrap.agent.health import Note, shorten_list
 from bootstrap.agent.protocol.homes import FOLDER, is_database_folder
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.compose.translations.storage import name_folder
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.model.translated import DATA, EMPTY, FILES, AddedVolume
@@ -22,21 +23,28 @@ _KEEP_TASKS = ("replicas", "deploy.labels", "placement.", "update_config", "roll
 def with_projects(plan: Plan, survey: DataSurvey) -> Plan:
     cluster = survey.cluster
     changes = {change.resource.name: change for change in plan.changes if change.resource.kind == "stack"}
-    notes = list[Note]()
-    refusals = list[BootstrapError]()
     for stack in (stack for stack in cluster.stacks if stack.compose and cluster.is_strict and not stack.unread):
         change = changes.get(stack.name)
-        notes += (*_note_ports(stack, None if change else survey.view), *_note_mounts(stack))
+        plan = _add(plan, notes=[*_note_ports(stack, None if change else survey.view), *_note_mounts(stack)])
         if survey.view and change and change.old:
-            anonymous = ask_anonymous(
-                survey.provider, survey.view, survey.nodes, survey.machines, _list_changed(stack, change)
-            )
-            notes += _note_anonymous(anonymous)
-            refusals += _refuse_kinds(cluster, stack, survey.view)
-            refusals += _refuse_folders(survey, stack)
-            refusals += _refuse_anonymous(survey, stack, anonymous)
-    known = {(error.code, error.where) for error in refusals}
-    others = (error for error in plan.refusals if (error.code, error.where) not in known)
+            plan = guard_anonymous(plan, survey, stack, change)
+            plan = _add(plan, [*_refuse_kinds(cluster, stack, survey.view), *_refuse_folders(survey, stack)])
+    return plan
+
+
+def guard_anonymous(plan: Plan, survey: DataSurvey, stack: Stack, change: Change) -> Plan:
+    """Name the anonymous volumes that a release or a rollback of a project empties, and refuse the loss of data."""
+    if not (survey.view and stack.compose and survey.is_guarded):
+        return plan
+    changed = _list_changed(stack, change)
+    anonymous = ask_anonymous(survey.provider, survey.view, survey.nodes, survey.machines, changed)
+    return _add(plan, list(_refuse_anonymous(survey, stack, anonymous)), list(_note_anonymous(anonymous)))
+
+
+def _add(plan: Plan, refusals: Sequence[BootstrapError] = (), notes: Sequence[Note] = ()) -> Plan:
+    """These refusals replace the more general ones for the same volume or folder."""
+    known = {error.where for error in refusals}
+    others = (error for error in plan.refusals if error.code != "data_guard" or error.where not in known)
     return replace(plan, refusals=(*refusals, *others), notes=(*plan.notes, *(note.as_json() for note in notes)))
 
 
@@ -69,9 +77,8 @@ def _note_mounts(stack: Stack) -> Iterator[Note]:
         yield Note("project_files", None, message, "a change of these files is a release")
     volumes = (f"{_describe_source(volume)} in volume {stack.name}_{volume.key}" for volume in translated.volumes)
     if kept := ", ".join(dict.fromkeys(volumes)):
-        yield Note(
-            "project_data", None, f"stack {stack.name} keeps {kept}", "`backup.data` in the inventory saves a volume"
-        )
+        fix = "`backup.data` in the inventory saves a volume; a service with `user` may need a `pre_start` step with `chown`"
+        yield Note("project_data", None, f"stack {stack.name} keeps {kept}", fix)
 
 
 def _describe_source(volume: AddedVolume) -> str:
@@ -82,14 +89,15 @@ def _refuse_kinds(cluster: Cluster, stack: Stack, view: View) -> Iterator[Bootst
     """A folder can have files on a laptop, and be missing in CI."""
     before = next((report["project"] for report in view.stacks if report["name"] == stack.name), {})
     for path, kind in stack.translated.kinds.items():
+        volume = f"{stack.name}_{name_folder(path)}"
         if before.get(path) == FILES and kind != FILES:
             what = f"the running release has files from {path}, but it is missing or empty here"
             fix = "restore or commit its files; if it should be empty, give the folder another name"
             yield BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="mount_changed")
-        elif before.get(path) == DATA and kind != DATA and not cluster.given_up:  # the guard checks what is given up
+        elif before.get(path) == DATA and kind != DATA and not is_given_up(volume, [stack.name], cluster.given_up):
             what = f"{path} is a volume in the running release, but would become a read-only copy of what is here"
-            fix = f"empty that folder, and mount it without `:ro`; to do without the volume's data, add --give-up {stack.name}"
-            yield BootstrapError(what, where=f"stack {stack.name}", fix=fix, code="mount_changed")
+            fix = f"empty that folder, and mount it without `:ro`; to do without the volume's data, add --give-up {volume}"
+            yield BootstrapError(what, where=f"volume {volume}", fix=fix, code="mount_changed")
 
 
 def _refuse_folders(survey: DataSurvey, stack: Stack) -> Iterator[BootstrapError]:

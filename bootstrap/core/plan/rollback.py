@@ -17,6 +17,7 @@ from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.health.releases import note_rollback
 from bootstrap.core.plan.homes import plan_data, refuse_undecided, with_verdict
 from bootstrap.core.plan.planning import diff
+from bootstrap.core.plan.projects import guard_anonymous
 from bootstrap.core.plan.stacks import list_agents
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
@@ -56,14 +57,16 @@ def plan_rollback(survey: DataSurvey, agent: Agent, written: Stack) -> Plan:
         FieldChange("from", None, None, describe_origin(preview["withdrawn"])),
         FieldChange("back to", None, None, describe_origin(preview["target"])),
     )
+    change = Change(Action.UPDATE, release, release, fields, list_service_changes(preview["services"]))
     plan = Plan(
         survey.cluster.name,
-        (Change(Action.UPDATE, release, release, fields, list_service_changes(preview["services"])),),
+        (change,),
         notes=tuple(note.as_json() for note in note_rollback(survey.cluster, survey.mounted["users"], preview)),
         refusals=(*refuse_during_move(survey), *_refuse_images(survey, name, preview)),
         agents=_plan_agents(survey, name),
     )
-    return _guard_data(plan, survey, stack, Step(services=[service["name"] for service in preview["services"]]))
+    plan = _guard_data(plan, survey, stack, Step(services=[service["name"] for service in preview["services"]]))
+    return guard_anonymous(plan, survey, stack, change)
 
 
 def _plan_agents(survey: DataSurvey, stack: str) -> tuple[Change, ...]:

@@ -99,7 +99,8 @@ class WaitProgress:
 
 def in_words(problems: Sequence[ProblemEntry]) -> str:
     """`prod-web-1: its engine is down; prod-web-2: …; and 2 more`."""
-    return shorten_list([": ".join(filter(None, (problem["node"], problem["message"]))) for problem in problems], "; ")
+    texts = (": ".join(filter(None, (problem["node"], problem["message"]))) for problem in problems)
+    return shorten_list(list(dict.fromkeys(texts)), "; ")
 
 
 def step(machine: Instance) -> str:
