@@ -38,7 +38,10 @@ HELP_END = "<!-- end of the generated part -->\n"
 MARK = "<!-- generated from the schema: pytest tests/test_docs.py --update-golden -->\n"
 EVERYWHERE = ("managers", "pools.NAME", "managers.hosts[]", "pools.NAME.hosts[]")
 Schema = dict[str, Any]
-TEXT = (ROOT / "docs/reference/cli.md").read_text(encoding="utf-8")
+DOCUMENTS = (ROOT / "docs/reference/json.md").read_text(encoding="utf-8")
+CODES = (ROOT / "docs/reference/status.md").read_text(encoding="utf-8")
+NODE = "NODE is a node's name, an instance ID, or a node ID or its first characters."  # the page says it once
+SOURCES = {"env", "file", "command", "ssm", "gsm"}  # the keys of a secret, which the page explains once
 UPGRADING = ROOT / "docs/guides/upgrading.md"
 STORED_FORMATS = re.compile(r"(?ms)^## Stored formats$.*?(?=^## |\Z)")
 # Hex digits with a letter and a number, but not in code, where they are IDs in an example's output.
@@ -71,6 +74,10 @@ def forms(node: Schema, root: Schema) -> list[Schema]:
     return [one for one in several if one.get("pattern") != r"\$\{"] or several
 
 
+def is_secret(form: Schema) -> bool:
+    return form.get("properties", {}).keys() == SOURCES
+
+
 def kind(node: Schema, root: Schema) -> str:
     """The valid values in a few words."""
     words = []
@@ -81,6 +88,8 @@ def kind(node: Schema, root: Schema) -> str:
             words.append(f"`{'true' if form['const'] is True else form['const']}`")
         elif form.get("type") == "array":
             words.append("list")
+        elif is_secret(form):
+            words.append("[secret](#secrets)")
         else:
             words.append({"object": "map", "boolean": "true, false"}.get(str(form.get("type")), str(form.get("type"))))
     return " or ".join(dict.fromkeys(words))
@@ -88,7 +97,7 @@ def kind(node: Schema, root: Schema) -> str:
 
 def rows(node: Schema, root: Schema, path: str = "") -> Iterator[tuple[str, str, str]]:
     """(path, kind, description) of every key at and below a node."""
-    for form in forms(node, root):
+    for form in (form for form in forms(node, root) if not is_secret(form)):
         for name, child in form.get("properties", {}).items():
             here = f"{path}.{name}" if path else name
             yield here, kind(child, root), resolved(child, root).get("description", "")
@@ -105,6 +114,7 @@ def reference(root: Schema) -> str:
     found = {path: (kind, text) for path, kind, text in rows(root, root)}
     shared = {name for name in root["properties"] if all(f"{place}.{name}" in found for place in EVERYWHERE)}
     again = tuple(f"{place}.{name}" for place in EVERYWHERE for name in shared)
+    again += ("pools.NAME.hosts[]",)  # they have the keys of the managers' hosts
     lines = [
         f"| `{path}` | {kind} | {text} |"
         for path, (kind, text) in found.items()
@@ -138,14 +148,6 @@ def test_inventories_in_the_documentation_are_valid(path: Path, tmp_path: Path) 
         assert [one.code for one in check(file, strict=True)] == re.findall(r"# .*\b(W\d{3})", text), text
 
 
-def test_the_inventory_in_the_readme_is_part_of_the_example() -> None:
-    (shown,) = blocks(ROOT / "README.md", "yaml")
-    short, whole = read_yaml(shown.text), read_yaml((ROOT / "inventories/local.yml").read_text(encoding="utf-8"))
-    whole["pools"]["web"] = {key: whole["pools"]["web"][key] for key in short["pools"]["web"]}
-
-    assert short.items() <= whole.items()
-
-
 @pytest.mark.parametrize("provider", ["ssh", "aws", "gcp"])
 def test_the_tutorial_is_valid_with_the_keys_of_another_provider(provider: str, tmp_path: Path) -> None:
     page, file = ROOT / "docs/tutorial.md", tmp_path / "cluster.yml"
@@ -173,6 +175,7 @@ def test_the_manual_matches_the_help_texts(request: pytest.FixtureRequest) -> No
 
     assert end
     assert "| `--leave-foreign` |" in wanted
+    assert NODE in head
     assert generated == wanted
 
 
@@ -180,51 +183,54 @@ def manual() -> str:
     """The part of the page that comes from the help texts."""
     context = click.Context(root, info_name="bootstrap")
     parts = [f"\nEvery command also accepts these options:\n\n{options(global_options())}"]
+    described: dict[str, str] = {}
     for name in COMMANDS:
         command = root.get_command(context, name)
-        parts += [entry(name, command)]
+        parts += [entry(name, command, described)]
         if isinstance(command, click.Group):
             rows = [f"| `{one.name}` | {paragraphs(one)[0]} |" for one in command.commands.values()]
             parts += ["\n".join(["| fault | effect |", "|---|---|", *rows, ""])]
     return "\n".join([*parts, ""])
 
 
-def entry(name: str, command: click.Command) -> str:
-    """One command."""
+def entry(name: str, command: click.Command, described: dict[str, str]) -> str:
+    """One command. `described` has the first command of each option so far, to which later ones refer."""
     own = [one for one in command.params if isinstance(one, click.Option) and not isinstance(one, Global)]
-    usage = " ".join(command.collect_usage_pieces(click.Context(command)))
+    firsts = {option: described.setdefault(option_row(option), name) for option in own if not option.hidden}
+    new = [option for option, first in firsts.items() if first == name]
+    usage = " ".join(["bootstrap", name, *command.collect_usage_pieces(click.Context(command))])
     examples = "".join(f"{example}\n" for example in getattr(command, "examples", ()))
-    lines = [
-        f"### `{name}`",
-        "",
-        f"`bootstrap {name} {usage.replace('[OPTIONS] ', '').replace('[OPTIONS]', '')}`".replace(" `", "`"),
-        "",
-    ]
+    lines = [f"### `{name}`\n", f"`{usage.replace(' [OPTIONS]', '')}`\n"]
     lines += [f"{text}\n" for text in paragraphs(command)]
-    lines += [f"```console\n{examples}```\n"] if examples else []
-    return "\n".join(lines) + (f"\n{options(own)}" if any(not one.hidden for one in own) else "")
+    lines += [f"```console\n{examples}```\n"] if examples not in {"", f"bootstrap {name} prod.yml\n"} else []
+    lines += [options(new)] if new else []
+    for other in dict.fromkeys(first for first in firsts.values() if first != name):
+        names = ", ".join(f"`{option.opts[-1]}`" for option, first in firsts.items() if first == other)
+        lines += [f"It also takes {names}, as [`{other}`](#{other}) does.\n"]
+    return "\n".join(lines)
 
 
 def paragraphs(command: click.Command) -> list[str]:
     """The help text without its line breaks."""
-    return [" ".join(text.split()) for text in (command.help or "").split("\n\n")]
+    joined = (" ".join(text.split()).replace(NODE, "").strip() for text in (command.help or "").split("\n\n"))
+    return [text for text in joined if text]
 
 
 def options(params: list[Any]) -> str:
     """A table of options."""
-    rows = [
-        f"| {', '.join(f'`{name}`' for name in one.opts)}{value(one)} | {one.help}{default(one)} |"
-        for one in params
-        if not one.hidden
-    ]
-    return "\n".join(["| option | meaning |", "|---|---|", *rows, ""])
+    return "\n".join(["| option | meaning |", "|---|---|", *(option_row(one) for one in params if not one.hidden), ""])
+
+
+def option_row(option: click.Option) -> str:
+    return f"| {', '.join(f'`{name}`' for name in option.opts)}{value(option)} | {option.help}{default(option)} |"
 
 
 def value(option: click.Option) -> str:
-    """What follows the option, as in the help."""
+    """What follows the option. GitHub and MkDocs have no common way to write the bars of the help in a table."""
     if option.is_flag or option.count:
         return ""
-    return f" `{option.make_metavar(click.Context(root))}`".replace("|", "\\|")
+    choices = option.make_metavar(click.Context(root)).strip("[]").split("|")
+    return " " + "/".join(f"`{choice}`" for choice in choices)
 
 
 def default(option: click.Option) -> str:
@@ -232,9 +238,9 @@ def default(option: click.Option) -> str:
     return f" Default: `{option.default}`." if option.show_default else ""
 
 
-def named(heading: str) -> set[str]:
+def named(page: str, heading: str) -> set[str]:
     """The words in code in the first column of the tables under a heading."""
-    section = TEXT.split("## JSON output\n")[1].split(f"### {heading}\n")[1].split("\n### ")[0]
+    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
     cells = re.findall(r"^\| ([^|]+) \|", section, re.MULTILINE)
     return {word for cell in cells for word in re.findall(r"`([^`]+)`", cell)}
 
@@ -247,20 +253,20 @@ def test_all_keys_of_the_status_are_documented() -> None:
 
     document = session.status()
 
-    assert named("`status`") == set(document) | set(document["nodes"][0])
+    assert named(DOCUMENTS, "`status`") == set(document) | set(document["nodes"][0])
 
 
 def test_all_keys_of_the_plan_are_documented() -> None:
-    assert named("`plan`") == set(plans.document(Plan("prod")))
+    assert named(DOCUMENTS, "`plan`") == set(plans.document(Plan("prod")))
 
 
 def test_all_codes_of_problems_are_documented() -> None:
-    assert named("Problems") == {code for kind, code in reported_codes() if kind == "Problem"}
+    assert named(CODES, "Problems") == {code for kind, code in reported_codes() if kind == "Problem"}
 
 
 def test_all_codes_of_notes_are_documented() -> None:
     """With version 1 of the inventory, one problem is turned into a note."""
-    assert named("Notes") == {code for kind, code in reported_codes() if kind == "Note"} | {"network_blocked"}
+    assert named(CODES, "Notes") == {code for kind, code in reported_codes() if kind == "Note"} | {"network_blocked"}
 
 
 def test_all_checks_of_doctor_are_documented() -> None:
@@ -269,7 +275,7 @@ def test_all_checks_of_doctor_are_documented() -> None:
     found = set(re.findall(r'\b(?:ok|warn|fail|attempt|_preflight|_duplicates)\(\s*"([a-z-]+)"', source))
 
     assert {"agent", "routes", "quota", "platform"} <= found
-    assert named("`doctor`") - {"node"} == found | {ACCESS_CHECK, NETWORK_CHECK}
+    assert named(CODES, "Checks of `doctor`") == found | {ACCESS_CHECK, NETWORK_CHECK}
 
 
 @pytest.mark.parametrize("contract", ["layers", "agent-layers"])
@@ -337,7 +343,7 @@ def test_all_keys_of_commands_that_change_nodes_are_documented() -> None:
 
 def documents() -> Iterator[tuple[str, list[str]]]:
     """(verb, its document's keys) of the rows that have one."""
-    for names, keys in re.findall(r"^\| (`[a-z`, -]+`) \| `\{(.*?)\}`", TEXT, re.MULTILINE):
+    for names, keys in re.findall(r"^\| (`[a-z`, -]+`) \| `\{(.*?)\}`", DOCUMENTS, re.MULTILINE):
         top = re.sub(r": \{.*", "", keys)
         for verb in re.findall(r"`([a-z-]+)`", names):
             yield verb, re.findall(r'"([a-z_]+)"', top)

@@ -13,7 +13,9 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-DOCS = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), ROOT / "CONTRIBUTING.md"]
+MANUAL = sorted((ROOT / "docs").rglob("*.md"))
+INDEX = ROOT / "docs/index.md"
+DOCS = [ROOT / "README.md", *MANUAL, ROOT / "CONTRIBUTING.md"]
 # Their blocks run in this order, on one cluster.
 LOCAL = [
     ROOT / "README.md",
@@ -22,6 +24,7 @@ LOCAL = [
 ]
 INSTALL = ROOT / "docs/install.md"
 CLAIMED = {
+    "test: readme",
     "test: lab",
     "test: aws",
     "test: gcp",
@@ -122,7 +125,7 @@ def test_command_blocks_are_found() -> None:
     """Otherwise the other tests would pass without blocks."""
     commands = [command for page in LOCAL for block in blocks(page, "sh") for command in block.commands]
 
-    assert commands[0] == "make up"
+    assert "make up" in commands
     assert "make test" in commands
     assert "bootstrap plan" in commands
     assert {page for page in DOCS for block in blocks(page, "sh") if block.mark == "test: lab"} == set(LOCAL)
@@ -150,6 +153,28 @@ def test_links_to_headings_exist(path: Path) -> None:
     found = [(link["path"], link["anchor"]) for link in ANCHOR.finditer(path.read_text(encoding="utf-8"))]
 
     assert not [link for link in found if link[1] not in anchors(path.parent / link[0] if link[0] else path)]
+
+
+@pytest.mark.parametrize("path", MANUAL, ids=lambda path: path.name)
+def test_no_link_leaves_the_manual(path: Path) -> None:
+    """The site has only the files below docs/."""
+    named = {found["path"] for found in LINK.finditer(path.read_text(encoding="utf-8"))}
+
+    assert not [name for name in named if not (path.parent / name).resolve().is_relative_to(INDEX.parent.resolve())]
+
+
+@pytest.mark.parametrize("path", MANUAL, ids=lambda path: path.name)
+def test_the_content_of_list_items_is_indented_by_four_spaces(path: Path) -> None:
+    """With less, MkDocs ends the list there."""
+    text = BLOCK.sub(r"\g<indent>block", path.read_text(encoding="utf-8"))
+
+    assert not [line for line in text.splitlines() if (len(line) - len(line.lstrip())) % 4]
+
+
+def test_the_index_lists_every_page_once() -> None:
+    listed = re.findall(r"(?m)^- \[.+\]\((.+)\)$", INDEX.read_text(encoding="utf-8"))
+
+    assert sorted([INDEX, *(INDEX.parent / name for name in listed)]) == MANUAL
 
 
 def anchors(path: Path) -> set[str]:

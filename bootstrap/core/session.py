@@ -229,7 +229,7 @@ class Session:
         return self._add_features(survey, When.REQUEST)
 
     def survey(self, doubted: Collection[str] = ()) -> Survey:
-        """The status document (docs/reference/cli.md), with the machines and sizes from which it was made.
+        """The status document (docs/reference/json.md), with the machines and sizes from which it was made.
 
         The managers with the `doubted` hostnames are asked last.
         """

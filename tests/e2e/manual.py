@@ -14,7 +14,7 @@ from typing import Any
 
 from bootstrap.lab import paths
 from tests.e2e.face import eventually
-from tests.test_readme import BASH, LEFT_OUT, ROOT, blocks, patient, set_up_shell, shape
+from tests.test_readme import BASH, LEFT_OUT, MANUAL, ROOT, blocks, patient, set_up_shell, shape
 
 
 @contextmanager
@@ -39,9 +39,9 @@ def default_network() -> Iterator[str]:
         os.close(lock)
 
 
-def quick_start(provider: str) -> list[str]:
-    """The command blocks of a provider's page, in their order."""
-    return list_marked(provider, "sh", f"test: {provider}")
+def quick_start(name: str) -> list[str]:
+    """The command blocks with the mark `test: NAME`, in their order."""
+    return [block.text for page in MANUAL for block in blocks(page, "sh") if block.mark == f"test: {name}"]
 
 
 def list_marked(page: str, language: str, mark: str) -> list[str]:

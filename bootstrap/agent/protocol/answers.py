@@ -202,7 +202,7 @@ class Workload(TypedDict):
 
 
 class Service(TypedDict):
-    """What `status` shows of a service: see docs/reference/cli.md. Its variables, commands, labels and secrets stay on the node."""
+    """What `status` shows of a service: see docs/reference/json.md. Its variables, commands, labels and secrets stay on the node."""
 
     name: str
     stack: str | None

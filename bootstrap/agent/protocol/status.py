@@ -1,4 +1,4 @@
-"""The document of `status -o json`, which agent/health and core/health write. docs/reference/cli.md explains each key to users."""
+"""The document of `status -o json`, which agent/health and core/health write. docs/reference/json.md explains each key to users."""
 
 from __future__ import annotations
 

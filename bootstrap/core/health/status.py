@@ -1,4 +1,4 @@
-"""Build the status document (docs/reference/cli.md) from what the provider, the store and a manager report."""
+"""Build the status document (docs/reference/json.md) from what the provider, the store and a manager report."""
 
 from __future__ import annotations
 

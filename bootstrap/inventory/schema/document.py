@@ -160,7 +160,7 @@ class Inventory(Layer):
     protect: bool = field(default=False, description="Require the cluster's name as a confirmation for `down`.")
     single_zone: bool | None = field(
         default=None,
-        description="Allow a majority of the managers in one zone. Default: true on ssh if no host has a zone.",
+        description="Allow a majority of the managers in one zone. On ssh, it ends the warning about hosts without zones.",
     )
     allow_even: bool = field(default=False, description="Allow an even number of managers.")
     swarm: SwarmBlock | None = field(default=None, description="Options of `docker swarm init`.")

@@ -17,7 +17,7 @@ from tests.test_readme import LEFT_OUT, ROOT, blocks, shape
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(900)]
 
-PAGE = ROOT / "docs/guides/releases.md"
+PAGE = ROOT / "docs/guides/deploying.md"
 PYTHON = """\
 set -- /usr/bin/python3 /usr/lib/python3.13/lib-dynload/*.so
 tar -chf - --hard-dereference --transform 's,bin/python3$,bin/python,' /usr/bin/python3 /usr/lib/python3.13 \

@@ -35,7 +35,7 @@ def test_the_examples_release_one_stack_at_a_time(tmp_path):
 
         print(printed)  # noqa: T201 - shown if the test fails
         lines = map(str.strip, printed.splitlines())
-        for shown in "".join(list_marked("stacks", "text", "output: stacks")).splitlines():
+        for shown in "".join(list_marked("deploying", "text", "output: stacks")).splitlines():
             assert LEFT_OUT in shown or shown in lines, shown
         typed(f"cd {tmp_path}/ops\ncp -r ../pipeline/blog .\nbootstrap plan prod.yml --detailed-exitcode", variables)
         check_fresh_clone(Face(tmp_path / "ops/prod.yml", env=variables))
