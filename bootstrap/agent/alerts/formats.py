@@ -142,6 +142,7 @@ def _for_discord(url: str, letter: Letter) -> Request:
 
 def _for_teams(url: str, letter: Letter) -> Request:
     """An Adaptive Card of at most 28 KB. A TextRun has no Markdown, but functions such as {{DATE()}}."""
+    # Teams accepts a message before it posts it, so `alerts test` can succeed although nothing arrives.
     lines = re.sub(r"\{(?=\{)", "{\u200b", letter.text(4000)).split("\n")
     runs = [{"text": letter.title, "weight": "Bolder"}, *({"text": line} for line in lines)]
     body = [{"type": "RichTextBlock", "inlines": [{"type": "TextRun", **run}]} for run in runs]

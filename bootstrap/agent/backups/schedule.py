@@ -83,6 +83,7 @@ def _find_attempt(item: Item, record: Record, since: float) -> float | None:
         return None
     if record["interrupted"]:
         return _find_slot(item, record["tried"])
+    # If the failed run has stopped no service, its retry can stop them at another time than `at`.
     return _find_retry(record, min(_MAX_RETRY, item["every"])) or _find_due(item, record, since)
 
 

@@ -64,6 +64,7 @@ def list_possible(services: Iterable[Service], node: Spec) -> Iterator[tuple[Ser
 
 def measure_stop(template: Template) -> float:
     """The seconds after its stop in which a container ends."""
+    # An engine's own `default-stop-timeout` is unknown here, so a container that uses it can take longer.
     return template.grace_period / 1e9 + _KILL_TIME
 
 

@@ -62,6 +62,7 @@ def finish(context: Context, service: Service, move: Move, login: str = "") -> N
     """
     if moved.is_overtaken(service) and service.has_open_update and not moved.is_undone(service, move):
         return
+    # Until the second write, another program's write can leave the service with the login of its previous version.
     if is_kept_stopped(service) and has_live_tasks(context.engine, service):
         return
     if move.kind == BACK or (moved.is_redeployed(service, move) and not moved.is_rolled_into(service)):
