@@ -240,7 +240,7 @@ def default(option: click.Option) -> str:
 
 def named(page: str, heading: str) -> set[str]:
     """The words in code in the first column of the tables under a heading."""
-    section = page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = page.split(f"\n## {heading}\n")[1].split("\n## ", maxsplit=1)[0]
     cells = re.findall(r"^\| ([^|]+) \|", section, re.MULTILINE)
     return {word for cell in cells for word in re.findall(r"`([^`]+)`", cell)}
 
