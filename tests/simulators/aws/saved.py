@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import copyreg
 from collections.abc import Callable, Iterator
 from copy import deepcopy
@@ -24,10 +25,8 @@ def once(name: str, create: Callable[[], object]) -> None:
     cloud = current()
     if name not in SAVED:
         create()
-        objects = list(FakeKey.instances_tracked)
         state = {"time": cloud.now(), "linked": cloud.linked, "known": cloud.known, "services": _services()}
-        SAVED[name] = _copy(state)
-        FakeKey.instances_tracked = objects  # moto empties these objects of S3 after the test, but not the copies
+        SAVED[name] = _copy_until_exit(state)
         return
     saved = _copy(SAVED[name])
     cloud.sleep(saved["time"] - cloud.now())
@@ -40,6 +39,19 @@ def once(name: str, create: Callable[[], object]) -> None:
 
 def _services() -> list[tuple[BackendDict[Any], dict[str, Any]]]:
     return [(one, {account: dict(one[account]) for account in one}) for one in BackendDict._instances]
+
+
+def _copy_until_exit(state: dict[str, Any]) -> Any:
+    """A copy whose objects of S3 stay readable after the test, when moto closes all that it tracks.
+
+    moto warns if an open object is freed, and this warning fails with a traceback while Python shuts down.
+    """
+    count = len(FakeKey.instances_tracked)
+    copy = _copy(state)
+    for key in FakeKey.instances_tracked[count:]:
+        atexit.register(key.dispose)
+    del FakeKey.instances_tracked[count:]
+    return copy
 
 
 def _copy(state: dict[str, Any]) -> Any:
