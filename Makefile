@@ -27,10 +27,10 @@ OLDEST := .venv/python3.9
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup up down lint test e2e nightly packages-hosts packages-e2e packages-nightly compiled
+.PHONY: help setup up down lint test e2e nightly prerelease packages-hosts packages-e2e packages-nightly compiled
 
 help: ## list all targets
-	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "%-10s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "%-12s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: packages-hosts $(RUN) ## install what `bootstrap` needs
 
@@ -63,11 +63,22 @@ e2e: packages-e2e compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the tutori
 	$(if $(ARGS),,$(OLDEST)/bin/python -m pytest --numprocesses 2 --dist loadfile -m 'not lab and not slow' tests/agent)
 	@$(PYTEST) --numprocesses 4 -m 'lab and not slow' --override-ini 'testpaths=$(LAB)' $(ARGS)
 
-# pytest returns 5 if it finds no test. With ARGS, that is right for one of the two runs.
-nightly: packages-nightly compiled ## run all other tests, which takes hours; ARGS selects a folder
-	@$(PYTEST) --numprocesses 3 -m 'slow and not alone' $(ARGS); shared=$$?; [ $$shared != 2 ] || exit 2; \
-	$(PYTEST) -m alone $(ARGS); alone=$$?; \
-	case $$shared$$alone in 00 | 05 | 50) ;; *) exit 1 ;; esac
+# Runs the tests with the markers $1, and prints the slowest files. The user creates the record, so that root does not own it.
+# pytest returns 2 if it is interrupted, and 5 if it finds no test. With ARGS, that is right for one of the two runs.
+TIMES = nightly.results/$@.times
+define run_slow_tests
+@mkdir -p nightly.results && touch $(TIMES)
+@$(PYTEST) --times=$(TIMES) --numprocesses 3 -m '$1 and not alone' $(ARGS); shared=$$?; \
+[ $$shared = 2 ] || { $(PYTEST) --times=$(TIMES) -m '$1 and alone' $(ARGS); alone=$$?; }; \
+.venv/bin/python -m tests.timing $(TIMES); \
+case $$shared$$alone in 00 | 05 | 50) ;; *) exit 1 ;; esac
+endef
+
+nightly: packages-nightly compiled ## run the tests of faults, restores and upgrades, which takes hours; ARGS selects a folder
+	$(call run_slow_tests,slow and not prerelease)
+
+prerelease: packages-nightly compiled ## run the remaining variants and the longest tests, before a release
+	$(call run_slow_tests,prerelease)
 
 # ---- installation ------------------------------------------------------------------------------------------
 

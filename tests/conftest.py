@@ -20,6 +20,7 @@ from hypothesis import settings
 from tests import witnesses
 from tests.agent import shortcuts
 from tests.resuming import Resumption
+from tests.timing import Timing
 
 # No deadline, because the machine may be busy. No database, because it would be a folder in the checkout.
 settings.register_profile("default", deadline=None, database=None, derandomize=True)  # the same examples in every run
@@ -45,6 +46,7 @@ class ForbiddenCallError(BaseException):
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--update-golden", action="store_true", help="update the golden files; then review the diff")
     parser.addoption("--resume", type=Path, help="record results here, and leave out the files that have passed")
+    parser.addoption("--times", type=Path, help="record here how long each file takes")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -57,8 +59,9 @@ def pytest_configure(config: pytest.Config) -> None:
     os.environ["NO_GCE_CHECK"] = "true"  # google-auth reads it when it is imported, and then asks no metadata server
     if not IS_LINUX:  # the default of macOS is too long for the path of a socket
         os.environ["TMPDIR"] = tempfile.tempdir = os.path.realpath("/tmp")
-    if record := config.getoption("--resume"):
-        config.pluginmanager.register(Resumption(record, _cluster_of, writes=not hasattr(config, "workerinput")))
+    for option, plugin in (("--resume", Resumption), ("--times", Timing)):
+        if record := config.getoption(option):
+            config.pluginmanager.register(plugin(record, _cluster_of, writes=not hasattr(config, "workerinput")))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -86,6 +89,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     Before version 3.9, xdist reads the groups in its own hook, so they are set before it.
     """
     for item in items:
+        if item.get_closest_marker("prerelease"):
+            item.add_marker(pytest.mark.slow)  # which `make test` and `make e2e` leave out
         if item.get_closest_marker("lab"):
             item.add_marker(pytest.mark.xdist_group(_cluster_of(item)))
             if not item.get_closest_marker("timeout"):

@@ -5,7 +5,7 @@ on:
   workflow_call:
     inputs:
       arguments: {description: for .ci/run, type: string, default: ""}
-      minutes: {description: the time limit, type: number, default: 60}
+      minutes: {description: the time limit, type: number, default: 120} # slow cores need an hour
 
 permissions:
   contents: read

@@ -11,8 +11,14 @@ jobs:
   linux:
     uses: ./.github/workflows/linux.yml
 
+  prerelease:
+    uses: ./.github/workflows/linux.yml
+    with:
+      arguments: prerelease
+      minutes: 360
+
   wheel:
-    needs: linux
+    needs: [linux, prerelease]
     runs-on: ubuntu-latest
     permissions:
       contents: write

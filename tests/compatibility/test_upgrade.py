@@ -14,6 +14,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 FIRST_RELEASE = "48faf95"  # its agents report no version
 RELEASES = [FIRST_RELEASE, "0b4ac13", "a64756f", "18db4261", "140e27e4"]
+BETWEEN = [pytest.param(commit, marks=pytest.mark.prerelease) for commit in RELEASES[1:-1]]
 INVENTORY = """\
 version: 1
 cluster: older
@@ -42,7 +43,7 @@ IMAGE = (
 )
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=[RELEASES[0], *BETWEEN, RELEASES[-1]])
 def commit(request: pytest.FixtureRequest) -> str:
     return request.param
 

@@ -132,6 +132,7 @@ def _is_spread(observer):
     return sum(any(task["service"] == "shop_web" for task in node["tasks"] or ()) for node in nodes) == 2
 
 
+@pytest.mark.prerelease
 def test_advice_during_a_roll(tmp_path):
     with observed(tmp_path, "advice-roll") as observer:
         file = observer.face.file

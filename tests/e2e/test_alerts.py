@@ -183,7 +183,7 @@ def test_faults_of_managers(tmp_path):
         assert len(chat.beats) == beats > 2
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 def test_planned_work_sends_nothing(tmp_path):
     machines = "managers: {count: 3}\npools: {web: {min: 1, max: 3, autoscale: {tasks: true}}}\n"
     with watched(tmp_path, "unalarmed", machines, idle=service()) as (face, chat):

@@ -32,7 +32,7 @@ pools:
 """
 OVERLAY2, CONTAINERD, NEWEST = ("debian-13", "false"), ("debian-13", "true"), ("debian-sid", "true")
 # 100 deployments take almost half an hour on slow cores, beside other tests.
-LONG_RUN = [pytest.mark.slow, pytest.mark.timeout(3600)]
+LONG_RUN = [pytest.mark.prerelease, pytest.mark.timeout(3600)]
 
 
 class Shop:
@@ -112,6 +112,7 @@ def shop(request, tmp_path):
     ("shop", "count", "mebibytes"),
     [
         pytest.param(OVERLAY2, 18, 500, id="short"),
+        pytest.param(NEWEST, 18, 500, marks=pytest.mark.slow, id="short-newest"),
         pytest.param(OVERLAY2, 100, 200, marks=LONG_RUN, id="overlay2"),
         pytest.param(NEWEST, 100, 200, marks=LONG_RUN, id="newest"),
     ],
@@ -162,7 +163,10 @@ def test_of_the_copied_images_only_those_before_the_previous_one_are_removed(sho
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "shop", [CONTAINERD, OVERLAY2, NEWEST], ids=["containerd", "overlay2", "newest"], indirect=True
+    "shop",
+    [CONTAINERD, OVERLAY2, pytest.param(NEWEST, marks=pytest.mark.prerelease)],
+    ids=["containerd", "overlay2", "newest"],
+    indirect=True,
 )
 def test_a_disk_that_stays_full_loses_only_what_tasks_can_pull_again(shop):
     face, inventory = shop.face, shop.face.file.read_text()

@@ -202,6 +202,7 @@ def test_rows_survive_a_restored_swarm(face, tmp_path):
         face.json("recover", "--from", os.fspath(tmp_path / "swarm.tar"), "--confirm", CLUSTER)
 
 
+@pytest.mark.prerelease
 def test_rows_survive_an_upgrade_in_place_with_a_reboot(face):
     with rows.kept(face) as old:
         face.ssh(HOST, "touch", "/run/reboot-required")

@@ -15,7 +15,7 @@ from tests.e2e import moves, overlay
 from tests.e2e.face import eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(1500)]
 
 CLUSTER = "likedocker"
 MACHINES = "managers: {count: 1, availability: pause}\npools: {app: {count: 3}}\n"

@@ -99,6 +99,7 @@ def test_a_used_address_range_is_skipped(tmp_path: Path) -> None:
     assert all(not address.startswith("10.91.") for address in addresses)
 
 
+@pytest.mark.prerelease
 @pytest.mark.parametrize(("image", "majors"), [("debian-12", [20]), ("debian-sid", range(28, 100))], ids=["12", "sid"])
 def test_images_with_other_engines(tmp_path: Path, image: str, majors) -> None:
     """Debian's unstable release gets new engines at any time."""

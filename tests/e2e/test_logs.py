@@ -137,7 +137,7 @@ def check(face, name, expected, tasks=1):
     assert sorted((one["stream"], one["message"]) for one in read(face, name)) == sorted([*expected.items()] * tasks)
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 def test_long_lines_truncation_another_mount_and_changes_of_the_settings(face):
     edit(face, "  app: {count: 1}\n", "")
     edit(face, "managers: {count: 1}", "managers: {count: 1, availability: active}")

@@ -15,7 +15,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.test_autoscaling import IMAGE, running
 from tests.lab.live import output_of
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 CLUSTER, MANAGER = "prompt", "prompt-managers-a-1"
 INVENTORY = """\

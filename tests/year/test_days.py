@@ -11,7 +11,7 @@ from tests.year.run import live_year
 from tests.year.schedule import SHORT
 from tests.year.verdict import BOUNDS, compare_figures, find_gaps
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 
 def test_some_days_lose_no_row_and_stay_within_the_bounds(tmp_path):

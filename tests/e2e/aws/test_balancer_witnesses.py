@@ -13,7 +13,7 @@ from tests.e2e.aws.test_witnesses import query
 from tests.simulators.aws.hostless import hostless
 from tests.simulators.aws.permissions import key_of
 
-pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(480)]
+pytestmark = [pytest.mark.process, pytest.mark.prerelease, pytest.mark.timeout(480)]
 INVENTORY = """\
 version: 1
 cluster: {name}

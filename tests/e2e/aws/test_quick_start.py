@@ -58,7 +58,7 @@ def _renamed(line: str) -> str:
     return re.sub(r"(?<=managers-)[cd]$", lambda zone: ZONES[zone[0]], line.replace(REGION, "eu-central-1"))
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 def test_the_running_trial_becomes_a_production_cluster(tmp_path: Path) -> None:
     with (
         default_network() as cidr,
@@ -90,7 +90,7 @@ def test_a_site_with_a_database_goes_from_the_trial_to_production_with_its_rows(
         assert cloud.instances() == []
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 def test_the_quick_start_works_with_the_production_example(tmp_path: Path) -> None:
     """It has `protect`, so `down` needs the cluster's name."""
     init, example = "bootstrap init --provider aws --trial prod.yml", "cp inventories/aws-prod.yml prod.yml"

@@ -19,7 +19,7 @@ from tests.chaos.cli import CommandLine
 from tests.e2e.aws import terraform
 from tests.simulators.aws.hostless import Region, hostless
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.prerelease, pytest.mark.process, pytest.mark.timeout(600)]
 INVENTORY = """\
 version: 1
 cluster: {name}

@@ -19,7 +19,7 @@ from tests.e2e.manual import missing
 from tests.e2e.test_bare_debian import pip_settings
 from tests.test_readme import INSTALL, ROOT, blocks
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(3000)]
 
 LAPTOP = """\
 version: 1

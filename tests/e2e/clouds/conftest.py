@@ -8,13 +8,13 @@ import pytest
 
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.clouds.gcp import Gcp
-from tests.e2e.clouds.simulated import Simulated, remains
+from tests.e2e.clouds.simulated import CLOUDS, Simulated, remains
 from tests.lab.live import name_region
 from tests.simulators.aws.lab import LabCloud
 from tests.simulators.gcp.lab import LabGcp
 
 
-@pytest.fixture(scope="module", params=["aws", "gcp"])
+@pytest.fixture(scope="module", params=CLOUDS)
 def cloud(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Simulated]:
     """A cloud for this module. Everything is deleted at the end."""
     name = name_region(request.param, request.path)

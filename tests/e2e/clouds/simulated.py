@@ -7,12 +7,15 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
+import pytest
+
 from bootstrap.lab.records import HostRecord
 from tests.e2e.face import Face
 from tests.lab.live import stays, traces
 from tests.simulators.aws.lab import LabCloud
 from tests.simulators.gcp.lab import LabGcp
 
+CLOUDS = ("aws", "gcp")
 LATE = 6.0  # seconds until a slow call is done; the agent waits for 5
 # Short timers as on `local`: those of production would make the tests take hours.
 INVENTORY = """\
@@ -136,3 +139,9 @@ def remains(lab: LabCloud | LabGcp) -> set[str]:
     """What a cloud has left on this machine besides its logs."""
     logs = tuple(str(lab.folder / one) for one in lab.logs)
     return stays(lambda: {one for one in traces(lab.folder, lab.cluster) if not one.endswith(logs)})
+
+
+def nightly_on(name: str) -> pytest.MarkDecorator:
+    """A mark for a file that `make nightly` runs only on this cloud. `make prerelease` runs it on the others."""
+    clouds = [pytest.param(cloud, marks=() if cloud == name else pytest.mark.prerelease) for cloud in CLOUDS]
+    return pytest.mark.parametrize("cloud", clouds, indirect=True)

@@ -6,7 +6,7 @@ import pytest
 
 from tests.e2e.dashboard import check_following, dashboard, read
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 
 def test_the_dashboard_follows_a_cluster_with_few_stored_commands(cloud):

@@ -7,9 +7,10 @@ import pytest
 
 from bootstrap.lab import power
 from tests.e2e import rows
+from tests.e2e.clouds.simulated import nightly_on
 from tests.e2e.face import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, nightly_on("gcp")]
 
 
 @pytest.fixture(scope="module")

@@ -12,12 +12,12 @@ from bootstrap.providers.entry import CHECK_INTERVAL, CHECK_THRESHOLD
 from tests.e2e import overlay
 from tests.e2e.clouds.aws import Aws
 from tests.e2e.clouds.gcp import Gcp
-from tests.e2e.clouds.simulated import ready
+from tests.e2e.clouds.simulated import nightly_on, ready
 from tests.e2e.face import eventually
 from tests.e2e.https.rig import AWAIT_IMAGE, build_image, importing
 from tests.simulators.aws.balancers import LAG
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, nightly_on("aws")]
 
 SITES = """\
 hooks: {pre_join: [image.sh]}

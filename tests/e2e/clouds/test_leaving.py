@@ -9,11 +9,11 @@ import pytest
 
 from bootstrap.errors import BootstrapError
 from tests.e2e import moves, overlay
-from tests.e2e.clouds.simulated import ready
+from tests.e2e.clouds.simulated import nightly_on, ready
 from tests.e2e.face import eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1500), nightly_on("aws")]
 
 GROUP = "prod-pool-web"
 OTHERS = "hooks: {pre_join: [image.sh]}\npools: {web: {min: 1, max: 3, spot: true}}"

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.e2e.clouds.simulated import ready
+from tests.e2e.clouds.simulated import nightly_on, ready
 from tests.e2e.face import eventually
 from tests.e2e.logs import COUNTER, HOOK, HOOKS, IMAGES, by_task
 from tests.simulators.aws.cloud import Fault as AwsFault
 from tests.simulators.gcp.faults import Fault as GcpFault
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, nightly_on("gcp")]
 
 SETTINGS = f"logs: true\npools: {{app: {{count: 1, {HOOKS}}}}}\nstacks: {{shop: count.yml}}"
 FAULTS = {  # the first stores a batch and loses the answer, so that it is sent again

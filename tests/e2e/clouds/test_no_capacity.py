@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from tests.e2e.clouds.simulated import nightly_on
 from tests.e2e.face import eventually
 from tests.e2e.test_autoscaling import IMAGE, running
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1200), nightly_on("aws")]
 
 TYPES = {"aws": ("t3.micro", "t3.medium"), "gcp": ("e2-micro", "e2-medium")}
 POOLS = """\

@@ -14,7 +14,7 @@ from tests.e2e.face import eventually
 from tests.e2e.https import rig
 from tests.simulators.gcp.roles import grants, permission
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(1800)]
 
 OTHERS = """\
 hooks: {pre_join: [image.sh]}

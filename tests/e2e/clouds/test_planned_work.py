@@ -11,7 +11,7 @@ from tests.e2e.clouds.simulated import ready
 from tests.e2e.face import eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(900)]
 
 GROUP = "prod-pool-app"
 OTHERS = """\

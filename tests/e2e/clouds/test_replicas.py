@@ -9,7 +9,7 @@ from tests.e2e.https.rig import build_image, importing, traffic
 from tests.e2e.replicas import rig
 
 # The peak needs more CPU time than other tests leave.
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.alone]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.alone]
 
 POOLS = "pools: {edge: {count: 1, public: true}, web: {min: 1, max: 5, autoscale: {tasks: true, idle: 30s}}}\n"
 

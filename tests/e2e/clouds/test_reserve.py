@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.clouds.simulated import Simulated
+from tests.e2e.clouds.simulated import Simulated, nightly_on
 from tests.e2e.face import Face, by_role, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, nightly_on("gcp")]
 
 HOOK = '#!/bin/sh\necho "$BOOTSTRAP_INSTANCE" >>/var/lib/prepared\n'
 # The simulated Google is ten times as fast, so it stops a new machine for the reserve after two minutes.

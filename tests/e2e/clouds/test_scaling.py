@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.e2e.clouds.simulated import Simulated
+from tests.e2e.clouds.simulated import Simulated, nightly_on
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.test_autoscaling import IMAGE, running
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, nightly_on("aws")]
 
 POOLS = """\
 hooks: {pre_join: [image.sh]}

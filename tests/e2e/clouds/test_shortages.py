@@ -11,12 +11,12 @@ import pytest
 
 from bootstrap.lab.records import HostRecord
 from tests.chaos.election import reached_steps, set_checkpoints
-from tests.e2e.clouds.simulated import Simulated
+from tests.e2e.clouds.simulated import Simulated, nightly_on
 from tests.e2e.clouds.test_scaling import LIMIT, POOLS, SERVICE
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.test_autoscaling import IMAGE, running
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, nightly_on("gcp")]
 
 GROUP, DECIDED = "prod-pool-web", "scaling.decided"
 LOOK = 2.0  # seconds; a machine is idle for 30 before it is removed

@@ -30,7 +30,7 @@ def test_the_quick_start_works_as_written(tmp_path: Path) -> None:
     assert missing("gcp", printed, lambda line: line.replace(PROJECT, "my-project")) == []
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 def test_the_running_trial_becomes_a_production_cluster(tmp_path: Path) -> None:
     with default_network() as cidr, inventory("prod.yml"), LabGcp(tmp_path, "gcp-grown", cidr=cidr) as gcp:
         user = {**gcp.env, "HOME": str(tmp_path)}
@@ -39,7 +39,7 @@ def test_the_running_trial_becomes_a_production_cluster(tmp_path: Path) -> None:
         assert (gcp.instances(), gcp.violations()) == ([], [])
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 @pytest.mark.timeout(3600)
 def test_a_site_with_a_database_goes_from_the_trial_to_production_with_its_rows(tmp_path: Path) -> None:
     with (
@@ -54,7 +54,7 @@ def test_a_site_with_a_database_goes_from_the_trial_to_production_with_its_rows(
         assert (gcp.instances(), gcp.violations()) == ([], [])
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 def test_the_quick_start_works_with_the_production_example(tmp_path: Path) -> None:
     """It has `protect`, so `down` needs the cluster's name."""
     commands = "\n".join(quick_start("gcp")).replace("web=1", "web=3")

@@ -37,7 +37,7 @@ def wait_for_successor(face, old):
     return eventually("the successor has taken its place", look, BOOT)
 
 
-@pytest.mark.parametrize("kept", ["new-id", "kept-id"])
+@pytest.mark.parametrize("kept", [pytest.param("new-id", marks=pytest.mark.prerelease), "kept-id"])
 def test_a_stopped_spot_machine_leaves_and_its_successor_joins(cloud, kept):
     recreate_with(cloud, kept)
     face = cloud.face(managers=1, others="pools: {web: {count: 1, spot: true}}")
@@ -51,7 +51,7 @@ def test_a_stopped_spot_machine_leaves_and_its_successor_joins(cloud, kept):
     assert face.plan()["changes"] == []
 
 
-@pytest.mark.parametrize("kept", ["new-id", "kept-id", "kept-marks"])
+@pytest.mark.parametrize("kept", ["new-id", pytest.param("kept-id", marks=pytest.mark.prerelease), "kept-marks"])
 def test_replace_and_roll_wait_for_the_successor(cloud, kept):
     """The machine keeps the availability that a person has set."""
     recreate_with(cloud, kept)

@@ -14,7 +14,7 @@ from tests.providers.gcp.runs import Project, gcp_cluster
 from tests.simulators.gcp import gcloud
 from tests.simulators.gcp.project import FakeGcp
 
-pytestmark = [pytest.mark.slow, pytest.mark.process, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.prerelease, pytest.mark.process, pytest.mark.timeout(600)]
 # The questions for each kind of resource. The groups are known by their machines.
 QUESTIONS = {
     "firewall-rule": ("compute", "firewall-rules", "list"),

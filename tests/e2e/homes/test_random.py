@@ -12,7 +12,7 @@ from tests.e2e.face import GUARDED, eventually
 from tests.e2e.homes.shop import ROWS, Shop
 from tests.samples import SEED
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(3 * 3600)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(3 * 3600)]
 
 POOLS = {"web": {"min": 1, "max": 3, "desired": 2}, "db": {"count": 1, "data": "2GiB"}}
 REFUSALS = {"data_guard", "no_home", "no_node"}

@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.face import eventually
 from tests.e2e.https.rig import connect, local_sites, open_websocket, traffic
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 SHOP, LAPSED, EMPTY = "shop.example.test", "lapsed.example.test", "empty.example.test"
 ON_MANAGER = {"placement": {"constraints": ["node.role == manager"]}}

@@ -1,4 +1,4 @@
-"""A steady load for ten minutes, in which the leader is lost."""
+"""A steady load, in which the leader is lost."""
 
 import json
 import time
@@ -37,7 +37,10 @@ def write_stack(folder):
     (folder / "shop.yml").write_text(json.dumps(stack))
 
 
-def test_a_steady_load_changes_the_number_at_most_once_and_a_new_leader_does_not(tmp_path):
+@pytest.mark.parametrize(
+    "seconds", [0, pytest.param(600, marks=pytest.mark.prerelease)], ids=["election", "ten-minutes"]
+)
+def test_a_steady_load_changes_the_number_at_most_once_and_a_new_leader_does_not(tmp_path, seconds):
     face = Face(tmp_path / "cluster.yml")
     face.file.write_text(MACHINES + rig.KEYS)
     write_stack(tmp_path)
@@ -47,7 +50,7 @@ def test_a_steady_load_changes_the_number_at_most_once_and_a_new_leader_does_not
         with traffic(*rig.await_site(face)) as visits:
             eventually("more replicas", lambda: rig.list_changes(face))
             time.sleep(90)  # until the new tasks count
-            end, before, leader = time.monotonic() + 600, rig.list_changes(face), face.leader()
+            end, before, leader = time.monotonic() + seconds, rig.list_changes(face), face.leader()
             face.run("local", "kill", str(face.file), leader)
             eventually("another leader", lambda: face.leader() != leader)
             face.run("local", "start", str(face.file), leader)

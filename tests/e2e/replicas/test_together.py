@@ -8,7 +8,7 @@ from tests.e2e.face import eventually
 from tests.e2e.replicas import rig
 from tests.e2e.together import Together
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 
 class Following(Together):

@@ -7,7 +7,7 @@ from tests.e2e.dashboard import check_following, dashboard, read
 from tests.e2e.face import Face, eventually
 from tests.e2e.ssh.bare import ROOT, Bare
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 FILE = """\
 version: 1

@@ -10,7 +10,7 @@ from tests.e2e.face import Face, eventually
 from tests.e2e.https import rig
 from tests.e2e.ssh.bare import ROOT, Bare
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(900)]
 
 CLUSTER = "moving"
 FILE = """\

@@ -17,7 +17,7 @@ from tests.simulators.aws.lab import LabCloud
 from tests.simulators.aws.scaling import LATE
 from tests.simulators.aws.sketch import HOOK, Sketch
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]  # the swarm tests use the same region
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]  # the swarm tests use the same region
 
 # With the instance's role, IMDSv2 and the real host name. A reboot deletes `done`, but not `runs`.
 SCRIPT = """\

@@ -9,7 +9,7 @@ import pytest
 
 from tests.simulators.gcp.lab import COMPUTE, PROJECT, LabGcp
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]  # the swarm tests use the same region
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]  # the swarm tests use the same region
 
 SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 SCRIPT = """\
