@@ -39,7 +39,7 @@ PROGRAMS = {"docker", "ssh"}  # also commands of ours, which count only after `b
 FOREIGN_OPTIONS = {
     "--append-only",  # restic's server
     "--diff",  # Ansible
-    "--force", "--swap",  # the agent's own verbs; Docker and pipx also have the first
+    "--begin", "--force", "--swap",  # the agent's own verbs; Docker and pipx also have --force
     "--live-restore", "--log-driver", "--log-opt", "--privileged", "--resolve-image", "--validate", "--volumes",  # Docker
     "--own-log-limit",  # a benchmark
     "--region", "--repository-format", "--zone",  # gcloud

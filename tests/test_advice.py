@@ -12,26 +12,27 @@ SOURCES = [
 CURE = "correct these names; if one belongs to another program, add it to FOREIGN_KEYS or FOREIGN_OPTIONS in tests/advice.py"
 
 
-def list_faults(paths):
-    return [
+def check_files(paths):
+    faults = [
         f"{path.relative_to(ROOT)}:{line}: no {fault}"
         for path in paths
         for line, fault in CHECKS.get(path.suffix, check_page)(path.read_text(encoding="utf-8"))
     ]
+    assert not faults, "\n".join([CURE, *faults])
 
 
 def test_the_source_names_only_what_exists():
     paths = [path for path in SOURCES if path.is_file() and "__pycache__" not in path.parts]
 
     assert {".py", ".j2", ".yml", ".js"} <= {path.suffix for path in paths}
-    assert list_faults(paths) == [], CURE
+    check_files(paths)
 
 
 def test_the_manual_names_only_what_exists():
     pages = sorted((ROOT / "docs").rglob("*.md"))
 
     assert pages
-    assert list_faults([ROOT / "README.md", *pages]) == [], CURE
+    check_files([ROOT / "README.md", *pages])
 
 
 @pytest.mark.parametrize(
