@@ -23,11 +23,12 @@ PYTEST  = $(AS_ROOT) .venv/bin/pytest -p no:cacheprovider --dist loadgroup --no-
 WANTED := $(firstword $(shell cksum pyproject.toml))
 RUN    := .venv/.run-$(WANTED)
 DEV    := .venv/.dev-$(WANTED)
+DOCS   := .venv/.docs-$(WANTED)
 OLDEST := .venv/python3.9
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help setup up down lint test e2e nightly prerelease packages-hosts packages-e2e packages-nightly compiled
+.PHONY: help setup up down lint docs test e2e nightly prerelease packages-hosts packages-e2e packages-nightly compiled
 
 help: ## list all targets
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "%-12s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -50,6 +51,9 @@ lint: $(DEV) ## run ruff, mypy, import contracts and shellcheck
 	.venv/bin/lint-imports --no-logo
 	.venv/bin/shellcheck .ci/* docs/container/*.sh
 	.venv/bin/shfmt --diff --indent 2 .ci docs/container
+
+docs: $(DOCS) ## build the manual as a site in docs/.site; a broken link is an error
+	.venv/bin/zensical build --clean --strict --config-file docs/mkdocs.yml
 
 test: $(DEV) ## run the tests that need neither root nor system packages
 	.venv/bin/pytest --numprocesses 2 --dist loadfile -m 'not lab and not slow' $(ARGS)
@@ -113,6 +117,11 @@ $(RUN):
 $(DEV): $(RUN)
 	@echo 'pip install -e .[dev]'
 	@.venv/bin/pip install --quiet --disable-pip-version-check -e '.[dev]'
+	@touch $@
+
+$(DOCS): $(RUN)
+	@echo 'pip install -e .[docs]'
+	@.venv/bin/pip install --quiet --disable-pip-version-check -e '.[docs]'
 	@touch $@
 
 # Otherwise each process of root would compile what has changed.
