@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 
 import pytest
 
@@ -147,12 +148,10 @@ def test_no_command_deletes_a_database_in_the_volume_of_its_image(face):
         face.release("--give-up", "old")
     face.look("db", "touch /var/lib/mysql/rows")
 
-    def is_refused(*words):
-        return face.json(*words, code=None)["error"]["code"] == "data_guard"
+    time.sleep(30)  # until the node has reported the file
 
-    assert is_refused("rollback", "db", "--yes")
-    eventually("the node has reported it", lambda: is_refused("restart", "db_app"))
-    assert is_refused("replace", "witness-web-1", "--yes")
+    for words in (("rollback", "db"), ("restart", "db_app"), ("replace", "witness-web-1")):
+        assert face.json(*words, "--yes", code=1)["error"]["code"] == "data_guard"
     assert face.look("db", "ls /var/lib/mysql") == "rows"
     face.json("rollback", "db", "--yes", "--give-up", "db_app:anonymous")
 
