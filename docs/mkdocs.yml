@@ -65,6 +65,7 @@ nav:
       - Compose files: reference/compose.md
       - Commands: reference/cli.md
       - Status codes: reference/status.md
+      - Codes of validate: reference/validate.md
       - JSON output: reference/json.md
       - Limits: reference/limits.md
       - What was tested: reference/tested.md
