@@ -110,7 +110,7 @@ n
 s/^SELECT pg_catalog.set_config(.search_path., .., false);$/SELECT pg_catalog.set_config(name, CASE name WHEN $$search_path$$ THEN $$pg_catalog, $$ || reset_val ELSE $$1000$$ END, false) FROM pg_catalog.pg_settings WHERE name IN ($$search_path$$, $$client_connection_check_interval$$);/
 }
 """
-# TimescaleDB's manual requires a call before its tables, and one after them.
+# TimescaleDB's manual requires a call before its tables, and one after them. The image must have the dump's version of it.
 _TIMESCALE = r"""
 s/^CREATE EXTENSION IF NOT EXISTS timescaledb WITH SCHEMA \(.*\);$/& SELECT \1.timescaledb_pre_restore();/
 s/^-- PostgreSQL database dump complete$/DO $do$DECLARE own text = (SELECT extnamespace::regnamespace FROM pg_extension WHERE extname = $$timescaledb$$); BEGIN IF own IS NOT NULL THEN EXECUTE format($$SELECT %s.timescaledb_post_restore()$$, own); END IF; END$do$;/

@@ -79,6 +79,7 @@ BACK_UP_VOLUME = _PRELUDE + _BACK_UP
 BACK_UP_DUMP = f"""{_PRELUDE}mkfifo -m 666 "$pipe" || exit
 set -- --stdin-filename "$1" --stdin-from-command -- sh -c 'cat "$0" && test -e "$0.done"' "$pipe"
 {_BACK_UP}"""
+# restic cannot replace a folder that has files with a link. The user must then remove the folder that its error names.
 RESTORE_FILES = f'{_PRELUDE}once restic restore --quiet --no-lock --sparse --delete "$@"\n'
 RESTORE_DUMP = f'{_PRELUDE}mkfifo -m 666 "$pipe" && once restic dump --quiet --no-lock "$1" "/$2" >"$pipe"\n'
 REQUIRE_EMPTY = f'names=$(ls -A "$1") || exit; case $names in "" | lost+found) ;; *) exit {EXIT_NOT_EMPTY} ;; esac\n'

@@ -143,6 +143,7 @@ class SystemdService:
             _run("systemctl", "start", "--no-block", "--job-mode=ignore-dependencies", _BOOT_TARGET)
 
     def mounts_itself(self, point: str) -> bool:
+        # A script there that mounts the disk is not recognised. It runs only after the wait, so it needs a unit of its own.
         command = rf"\bmount [^;\n]*(?<= ){re.escape(point)}/?\s"
         return bool(re.search(command, _show(UNIT, "ExecStartPre")))
 

@@ -115,6 +115,7 @@ def _judge_volume(facts: Facts, name: str, item: ItemReport) -> Iterator[Problem
     """The command has no `--at`, since the repository can have newer backups than a recovered swarm knows."""
     good = item["good"]
     # The next backup ends this problem. A loss is then reported only if that backup is small.
+    # After `recover --from`, later restores are unknown, so a volume that one of them has created is reported too.
     if item.get("has_new_volume") and item["every"] and good and not is_empty(good["kind"], good["size"]):
         message = f"the data of {name} may be lost, because its volume was created after its last backup"
         fix = f"if data is lost, run `{facts.command('restore', name)}`; {_advise_accepting(facts, name)}"

@@ -95,6 +95,7 @@ def _find_disk(context: Context) -> str:
 
 def _format(context: Context, disk: str, device: str) -> None:
     """Create the file system, but only on a disk that has never had data. A damaged disk can look like a blank one."""
+    # A kept disk that its cluster never formatted is not blank for the next one, so a person must run `mkfs.ext4`.
     entries = context.store.read()[0]["disks"].values()
     blank = any(entry.get("id") == disk and entry.get("blank") for entry in entries)
     if not blank or _has_signature(device):

@@ -24,6 +24,7 @@ def check_access(cluster: Cluster, aws: Aws) -> Iterator[Finding]:
 
 def _check_run_command(aws: Aws) -> Iterator[Finding]:
     """Systems Manager has no dry run. These calls concern no machine and are invalid, but AWS authorizes them first."""
+    # CloudTrail shows them as invalid commands. They cannot detect a policy that denies only the cluster's machines.
     nowhere = str(uuid.uuid4())
     command = {"DocumentName": DOCUMENT, "Parameters": {"commands": ["true"], "onlyCheckPermission": ["true"]}}
     sending = _find_denial(aws, "send_command", Targets=[{"Key": f"tag:{UID}", "Values": [nowhere]}], **command)
