@@ -55,10 +55,11 @@ def test_all_objects_and_rows_come_back(outside, tmp_path):
             assert not {"ALL", "DROP,"} & set(shop.sql(key, "show grants for clerk").split())
 
 
-# The index is created on the empty table, as a migration does. Built in parallel, it would need more than /dev/shm has.
+# Built in parallel, as the load of its dump would do by default, the index needs more than /dev/shm has.
 VECTORS = """\
 alter system set maintenance_work_mem = '256MB';
 select pg_reload_conf();
+set max_parallel_maintenance_workers = 0;
 create extension vector;
 create table orders (id int, embedding vector(384)) with (parallel_workers = 2);
 create index on orders using hnsw (embedding vector_l2_ops) with (m = 2, ef_construction = 4);
