@@ -18,6 +18,7 @@ from bootstrap.agent.health.status import describe_nodes, unlisted_machines
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import Replacement
 from bootstrap.agent.protocol.status import NodeStatus, Status
+from bootstrap.builds.copies import Copies, find_copies
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.doctor.checks import examine
 from bootstrap.core.doctor.joining import with_port_checks
@@ -57,7 +58,6 @@ from bootstrap.providers.base import (
 from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.swarm.containers import LastTasks, call_drain, find_present, find_silent, is_incomplete
-from bootstrap.swarm.copies import Copies, find_copies
 from bootstrap.swarm.moves import report_interrupted
 from bootstrap.swarm.settings import outdated_settings
 from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe

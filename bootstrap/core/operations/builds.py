@@ -11,6 +11,7 @@ from functools import cache
 from pathlib import Path
 
 from bootstrap.agent.protocol.names import is_copied
+from bootstrap.builds.buildx import Builder, with_options
 from bootstrap.core.plan.repositories import find_missing
 from bootstrap.core.reads import read_swarm
 from bootstrap.core.session import Session
@@ -19,7 +20,6 @@ from bootstrap.model.builds import Push, Target
 from bootstrap.model.cluster import Availability, Cluster, Pool, Stack
 from bootstrap.model.repositories import list_targets, slugify, strip_version
 from bootstrap.providers.base import KnowsArchitectures
-from bootstrap.swarm.buildx import Builder, with_options
 from bootstrap.swarm.images import with_built
 from bootstrap.swarm.view import View
 

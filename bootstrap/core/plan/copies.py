@@ -6,11 +6,11 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Any
 
+from bootstrap.builds.copies import Copies
 from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.providers.base import Provider
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Runner
-from bootstrap.swarm.copies import Copies
 
 
 def supply_nodes(provider: Provider, copies: Copies, plan: Plan, needed: Collection[str] = ()) -> None:

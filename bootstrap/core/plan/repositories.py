@@ -19,7 +19,7 @@ def find_missing(
     targets = {target.repository: target for target in (*list_caches(cluster), *list_pushed(cluster))}
     if not targets:
         return
-    from bootstrap.swarm import hub  # noqa: PLC0415 - not always needed
+    from bootstrap.builds import hub  # noqa: PLC0415 - not always needed
 
     yield from hub.find_missing(cluster, list(targets.values()), say, in_use)
     if isinstance(provider, HasRegistry):

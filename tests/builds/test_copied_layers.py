@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import pytest
 
 from bootstrap.agent.stacks.layers import count_known
+from bootstrap.builds import copies
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Result
-from bootstrap.swarm import copies
 
 IMAGE = "localhost:1/bootstrap/web:2"
 

@@ -10,6 +10,9 @@ from types import SimpleNamespace
 import pytest
 
 from bootstrap import inventory
+from bootstrap.builds import hub
+from bootstrap.builds.buildx import Builder
+from bootstrap.builds.image_files import search_archive
 from bootstrap.core.health.notes import note_builds
 from bootstrap.core.operations import builds, pushes
 from bootstrap.core.plan.repositories import find_missing
@@ -18,9 +21,6 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.repositories import list_pushed
 from bootstrap.model.resource import Action, Plan
 from bootstrap.model.secret import Secret
-from bootstrap.swarm import hub
-from bootstrap.swarm.buildx import Builder
-from bootstrap.swarm.image_files import search_archive
 from bootstrap.swarm.images import with_built
 from bootstrap.swarm.stack import Login, SwarmStack
 

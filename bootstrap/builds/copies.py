@@ -17,13 +17,13 @@ from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import KnownLayers
 from bootstrap.agent.protocol.names import is_copied
+from bootstrap.builds.archive import Archive
+from bootstrap.builds.buildx import save_image
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all, in_background
 from bootstrap.remote.runner import Result, Streams
-from bootstrap.swarm.archive import Archive
-from bootstrap.swarm.buildx import save_image
 from bootstrap.swarm.images import MAX_CALLS, NODE_TIMEOUT, find_images
 from bootstrap.swarm.view import Silence, View
 

@@ -21,12 +21,12 @@ from typing import IO, Any
 
 from bootstrap.agent.protocol.names import COPIED_IMAGES, is_copied
 from bootstrap.agent.stacks.registries import registry_of
+from bootstrap.builds.image_files import search_archive
 from bootstrap.errors import BootstrapError
 from bootstrap.model.artifact_paths import ARTIFACT_REGISTRY
 from bootstrap.model.builds import Push, Target
 from bootstrap.model.repositories import slugify
 from bootstrap.remote.runner import Result
-from bootstrap.swarm.image_files import search_archive
 
 MAX_SHOWN_LINES = 60  # of a failed build
 _CALL_TIMEOUT = 120.0  # seconds for a command that neither builds nor saves
