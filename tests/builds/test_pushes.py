@@ -13,8 +13,8 @@ from bootstrap import inventory
 from bootstrap.builds import hub
 from bootstrap.builds.buildx import Builder
 from bootstrap.builds.image_files import search_archive
-from bootstrap.core.health.notes import note_builds
 from bootstrap.core.operations import builds, pushes
+from bootstrap.core.plan.notes import note_builds
 from bootstrap.core.plan.repositories import find_missing
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError

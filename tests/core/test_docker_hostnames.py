@@ -8,9 +8,9 @@ from bootstrap.agent.alerts.findings import _find_in_https
 from bootstrap.agent.health import nodes, placement
 from bootstrap.agent.protocol.report import ANYWHERE
 from bootstrap.core.health.https import check_https
-from bootstrap.core.health.notes import mixed_engines
 from bootstrap.core.health.spread import move_notes
 from bootstrap.core.lookup import find_machine, find_member
+from bootstrap.core.plan.notes import mixed_engines
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.model.https import Https

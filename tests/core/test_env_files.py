@@ -6,8 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from bootstrap import inventory
-from bootstrap.core.health.unapplied import note_env_files, skipped_stacks
+from bootstrap.core.health.uncompared import skipped_stacks
 from bootstrap.core.plan.planning import drift_of
+from bootstrap.core.plan.unapplied import note_env_files
 from bootstrap.model.cluster import Stack
 from bootstrap.swarm.preview import list_floating
 from bootstrap.swarm.stack import deployment

@@ -10,8 +10,8 @@ import pytest
 from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.core.health import InventoryFacts
-from bootstrap.core.health.exposure import describe_removal
 from bootstrap.core.health.https import check_https
+from bootstrap.core.plan.exposure import describe_removal
 from bootstrap.model.cluster import Role
 from bootstrap.model.https import Backend, Https, Site
 from bootstrap.model.resource import Plan

@@ -12,7 +12,8 @@ import pytest
 from bootstrap import inventory
 from bootstrap.agent.protocol.control import parse_control
 from bootstrap.cli.show import plan as plans
-from bootstrap.core.health.notes import default_with_flaws, mixed_engines, monthly_cost, refused_clients, scaling_rules
+from bootstrap.core.health.notes import default_with_flaws
+from bootstrap.core.plan.notes import mixed_engines, monthly_cost, refused_clients, scaling_rules
 from bootstrap.core.session import Session
 from bootstrap.model.cluster import Backup, Docker, Packages, Size
 from bootstrap.model.resource import Resource

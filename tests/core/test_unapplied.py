@@ -7,9 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 from bootstrap.cli.show import plan as plans
-from bootstrap.core.health.unapplied import differing_networks, kept_options, relabelled_networks
+from bootstrap.core.health.networks import differing_networks
 from bootstrap.core.plan.planning import drift_of
 from bootstrap.core.plan.stacks import with_previews
+from bootstrap.core.plan.unapplied import kept_options, relabelled_networks
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.compose.reading import read_stack
 from bootstrap.model.cluster import SwarmSettings

@@ -4,7 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from bootstrap.cli.root import root
-from bootstrap.core.health.unapplied import note_env_files
+from bootstrap.core.plan.unapplied import note_env_files
 from bootstrap.inventory import reading
 from bootstrap.swarm.refusals import find_refusals
 from bootstrap.swarm.stack import deployment, lost_variables, stack_hash

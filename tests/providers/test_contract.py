@@ -16,10 +16,10 @@ from moto.ec2.models import ec2_backends
 
 from bootstrap.clouds.aws import Aws
 from bootstrap.clouds.gcp.api import Gcp
-from bootstrap.core.health.unapplied import unapplied_notes
 from bootstrap.core.phases import boot_scripts
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.planning import diff
+from bootstrap.core.plan.unapplied import unapplied_notes
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, FailedTogether, LockedError
 from bootstrap.model.cluster import Cluster, OperatingSystem, Size

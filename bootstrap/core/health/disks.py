@@ -118,10 +118,3 @@ def _find_unseen(facts: InventoryFacts, machines: Sequence[Instance]) -> Iterato
         message = f"the state of disk {machine.disk} is unknown, because its machine does not answer"
         fix = f"run `{facts.command('doctor')}` to check the machine and its agent"
         yield Problem("unseen", machine.hostname, message, fix, facts.settling(ready[machine.id]))
-
-
-def note_successor(cluster: Cluster, old: Disk) -> Note:
-    """The note of a plan that creates a new disk with the name of this one."""
-    what = f"{old.name} gets a new disk; the present one, {old.id}, is kept until `down --purge`"
-    fix = f"`bootstrap roll {cluster.file}` then replaces its machine" if old.machine else "no machine uses it"
-    return Note("disk_replaced", None, what, fix)

@@ -20,7 +20,8 @@ from bootstrap.core.health import (
     https,
     images,
     logs,
-    unapplied,
+    networks,
+    uncompared,
 )
 from bootstrap.providers.base import Provider
 
@@ -69,8 +70,8 @@ FEATURES = (
     Feature(_check_faults, When.REPORT, causes_others=True),
     Feature(background.check_setbacks, When.REPORT),
     Feature(images.check_images, When.REPORT, "images", causes_others=True),
-    Feature(unapplied.check_networks, When.REPORT),
-    Feature(unapplied.check_variables, When.REPORT),
+    Feature(networks.check_networks, When.REPORT),
+    Feature(uncompared.check_variables, When.REPORT),
     Feature(alerts.check_alerts, When.REPORT),
     Feature(backups.check_backups, When.REPORT),
     Feature(logs.check_logs, When.REQUEST),

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from bootstrap.agent.health import Note, may_respond
+from bootstrap.agent.health import may_respond
 from bootstrap.agent.health.logs import Reports, judge_logs
 from bootstrap.agent.protocol import form, verbs
 from bootstrap.agent.protocol.machine import LogsState
 from bootstrap.core.health import FeatureHealth, InventoryFacts
 from bootstrap.errors import BootstrapError
-from bootstrap.model.logs import SETTING
-from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.background import ask_all
@@ -46,11 +44,3 @@ def _ask_nodes(machines: Sequence[Instance], runner: Callable[[Instance], Runner
     on = [machine for machine in machines if may_respond(machine)]
     on = on[:: -(-len(on) // MAX_ASKED) or 1]
     return {machine.hostname: report for machine, report in zip(on, ask_all(ask, on, 16), strict=True) if report}
-
-
-def note_new_containers(plan: Plan) -> Iterator[Note]:
-    """The note of a plan that turns `logs` on in a running cluster."""
-    fields = (field for change in plan.changes if change.resource.kind == "node" for field in change.fields)
-    if any(field.name == f"daemon.{SETTING}" and field.old is None for field in fields):
-        what = "Docker applies log settings only to new containers, and earlier lines are not sent to the store"
-        yield Note("logs_begin", None, what, "nothing to do: the restart of an engine replaces the tasks of its node")

@@ -1,30 +1,22 @@
-"""Notes, which do not affect the cluster's health, for example paused upkeep, engine versions, prices, and unknown facts."""
+"""Notes, which do not affect the cluster's health, for example paused upkeep, engine versions, and unknown facts."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping
 
 from bootstrap.agent.health import DURING_RUN, Note, placement, shorten_list, upkeep
 from bootstrap.agent.health.stacks import missing_ipsec, stack_notes
 from bootstrap.agent.health.swarm import quorum_returning
 from bootstrap.agent.protocol.config import missing_log_limits
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control
-from bootstrap.agent.protocol.names import is_copied, is_suspended
+from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.report import ANYWHERE
-from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry
+from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.health import InventoryFacts
-from bootstrap.core.health.exposure import exposure_notes
 from bootstrap.core.health.spread import move_notes, pool_notes
-from bootstrap.model.builds import Target
 from bootstrap.model.cluster import Cluster, Packages
-from bootstrap.model.engines import NEWEST_ENGINE, engine_of, flaws, oldest_api, split_incompatible
+from bootstrap.model.engines import NEWEST_ENGINE, engine_of, flaws, split_incompatible
 from bootstrap.model.logs import LOG_FILE_LIMITS, limits_logs
-from bootstrap.model.repositories import find_reference, list_targets
-from bootstrap.model.resource import Action, Billed, Plan, Resource
-from bootstrap.providers.base import Instance
-from bootstrap.swarm.agents import is_superseded
 from bootstrap.swarm.view import Silence, View
 
 _NEW_MANAGER_GRACE = 60.0  # seconds after which a new manager should have booted, joined and reported its health
@@ -80,16 +72,6 @@ def _unlimited_logs(facts: InventoryFacts) -> Iterator[Note]:
         yield Note("logs_unlimited", None, message, fix)
 
 
-def costs(cluster: Cluster, plan: Plan) -> Iterator[Note]:
-    """The cost of each group if the inventory has prices, and of the billed settings that the plan turns on."""
-    for change in (change for change in plan.changes if change.action is not Action.DELETE):
-        if isinstance(change.resource, Billed) and (added := change.resource.describe_added_cost(change.old)):
-            yield Note("cost", None, *added)
-    for group, cost in monthly_cost(cluster).items():
-        what = "calculated with on-demand prices, without disks and traffic"
-        yield Note("cost", None, f"{group}: {cost} per month", what)
-
-
 def _unknown(facts: InventoryFacts) -> Iterator[Note]:
     is_denied = isinstance(facts.view, Silence) and facts.view.is_denied  # the problem `no_node_access` says it
     if (facts.control or NO_CONTROL)["phase"] != FORMED or is_denied:
@@ -134,17 +116,6 @@ def _reserve(facts: InventoryFacts) -> Iterator[Note]:
         yield Note("reserve", None, message, facts.wait if late else "they start when the pool grows")
 
 
-def scaling_rules(cluster: Cluster) -> Iterator[Note]:
-    for pool in cluster.pools:
-        rule, size = pool.autoscale or {}, pool.size
-        if rule.get("tasks"):
-            least = f"{size.minimum} to {size.maximum} machines"
-            message = f"pool {pool.name} has {least}: more while tasks wait for room, fewer if some are not needed for"
-            yield Note(
-                "autoscale", None, f"{message} {rule['idle']} s", f"`bootstrap events {cluster.file}` lists each change"
-            )
-
-
 def _is_settled(facts: InventoryFacts, node: NodeStatus) -> bool:
     machine = facts.machine(node["instance"])
     return machine is not None and machine.age >= _NEW_MANAGER_GRACE
@@ -166,81 +137,6 @@ def _upgrade_notes(facts: InventoryFacts) -> Iterator[Note]:
             yield Note("upgrading", node["hostname"], "it is drained while its engine is upgraded", fix)
 
 
-def with_notes(plan: Plan, cluster: Cluster, control: Control | None) -> Plan:
-    """The plan with notes about what `up` does after its changes, what it does not do, and prices."""
-    facts = InventoryFacts.of_plan(cluster, control, Silence(), plan)
-    added = (
-        *configuration_notes(facts),
-        *scaling_rules(cluster),
-        *costs(cluster, plan),
-        *exposure_notes(cluster, plan),
-    )
-    return replace(plan, notes=(*plan.notes, *(note.as_json() for note in added)))
-
-
-def note_builds(cluster: Cluster) -> Iterator[ProblemEntry]:
-    """For `plan`. Only a build shows whether an image changes."""
-    for stack in cluster.stacks:
-        for target in list_targets(stack, is_strict=cluster.is_strict):
-            message = f"stack {stack.name}: `up` builds the image of {', '.join(target.build.services)}, and deploys it if it has changed"
-            if destinations := _describe_destinations(target):
-                message += f"; it then pushes to {destinations}"
-            fix = f"`bootstrap up {cluster.file} --no-build` keeps the images that are running"
-            yield Note("build", None, message, fix).as_json()
-
-
-def note_pushes(cluster: Cluster) -> Iterator[ProblemEntry]:
-    """For `up`, after its builds."""
-    for stack in cluster.stacks:
-        for target in (push.target for push in stack.pushes):
-            message = f"stack {stack.name}: `up` pushes the image of {', '.join(target.build.services)} to {_describe_destinations(target)}"
-            yield Note("push", None, message, "nothing has been pushed yet").as_json()
-
-
-def _describe_destinations(target: Target) -> str:
-    """A cache is named by its reference or its type, because its other settings can be passwords."""
-    caches = (find_reference(own) or "".join(re.findall(r"\btype=\w+", own)[:1]) for own in target.build.remote_caches)
-    names = [] if is_copied(target.repository) else [target.repository]
-    return " and ".join([*names, *(f"the build cache {cache}" for cache in caches if cache)])
-
-
-def mixed_engines(
-    cluster: Cluster,
-    control: Control | None,
-    view: View | Silence,
-    desired: Iterable[Resource],
-    instances: Sequence[Instance] = (),
-) -> tuple[ProblemEntry, ...]:
-    """Notes for a plan: engines of present and future nodes between which encrypted networks do not work.
-
-    A host that existed before may have its own `engine_version`.
-    """
-    hosts = {host.name: str(getattr(host, "engine_version", "")) for host in desired if host.kind == "host"}
-    names, raws = {machine.id: machine.hostname for machine in instances}, view.nodes if isinstance(view, View) else ()
-    nodes = {names.get(node["instance"] or "", node["hostname"]): str(node["engine"]) for node in raws}
-    future = future_engines(cluster, control)
-    warnings = (*incompatible_engines({**hosts, **nodes, **future}), *refused_clients(nodes.values(), future.values()))
-    return tuple(note.as_json() for note in warnings)
-
-
-def newer_agent(view: View | Silence) -> tuple[ProblemEntry, ...]:
-    if not isinstance(view, View) or not is_superseded(view):
-        return ()
-    message = "the nodes have the agent of a newer version of bootstrap, so `up` does not update it"
-    return (Note("agent_newer", None, message, "install that version here too").as_json(),)
-
-
-def refused_clients(engines: Collection[str], future: Collection[str]) -> Iterator[Note]:
-    """A note if new machines get an engine that refuses clients which the present engines accept."""
-    api, version = max(((oldest_api(old, new), new) for old in engines for new in future), default=("", ""))
-    if api:
-        message = f"engine {version} refuses programs that use an API older than {api}"
-        fix = (
-            "before `bootstrap roll`, update programs that use Docker's socket, for example Traefik to 3.6.1 or 2.11.31"
-        )
-        yield Note("engine_api", None, message, fix)
-
-
 def incompatible_engines(engines: Mapping[str, str]) -> Iterator[Note]:
     """A note if encrypted networks do not work between some nodes. `engines` is the version by hostname."""
     groups = split_incompatible(engines.values())
@@ -257,13 +153,6 @@ def _describe(engines: Mapping[str, str], versions: list[str]) -> str:
     return f"engine {' and '.join(versions)} ({names})"
 
 
-def future_engines(cluster: Cluster, control: Control | None) -> dict[str, str]:
-    """The version that new machines of each pool get. Hosts of the inventory are left out: they may have an engine."""
-    known = engine_of(control)
-    pools = [] if cluster.by_hosts else [pool for pool in cluster.groups if pool.docker.packages is Packages.DOCKER_CE]
-    return {f"new machines of {pool.name}": pool.docker.version or known for pool in pools}
-
-
 def default_with_flaws(cluster: Cluster, control: Control | None) -> Iterator[Note]:
     """A note if the cluster keeps a version with known flaws, because the inventory sets none."""
     version = engine_of(control)
@@ -272,33 +161,3 @@ def default_with_flaws(cluster: Cluster, control: Control | None) -> Iterator[No
         message = f"new machines get engine {version}, because the cluster was created with it: {known[0]}"
         fix = f'set `docker: {{version: "{NEWEST_ENGINE}"}}` in the inventory, then run `bootstrap roll`'
         yield Note("engine_old", None, message, fix)
-
-
-HOURS_PER_MONTH = 730  # hours per month, as cloud providers calculate
-
-
-@dataclass(frozen=True)
-class Cost:
-    """Cost per month, from the minimum size with the cheapest machine type to the maximum with the most expensive."""
-
-    least: float
-    most: float
-    currency: str
-
-    def __str__(self) -> str:
-        """`46 USD`, or `147 to 1,533 USD`."""
-        least, most = f"{self.least:,.0f}", f"{self.most:,.0f}"
-        return f"{most if least == most else f'{least} to {most}'} {self.currency}"
-
-
-def monthly_cost(cluster: Cluster) -> Mapping[str, Cost]:
-    """The cost by group, with on-demand prices and without disks and traffic. Groups without all prices are omitted."""
-    prices: Mapping[str, float] = getattr(cluster.settings, "prices", None) or {}
-    currency = str(getattr(cluster.settings, "currency", ""))
-    costs: dict[str, Cost] = {}
-    for pool in cluster.groups:
-        hourly = [prices[machine] for machine in pool.machines if machine in prices]
-        if hourly and len(hourly) == len(pool.machines):
-            least, most = pool.size.minimum * min(hourly), pool.size.maximum * max(hourly)
-            costs[pool.name] = Cost(least * HOURS_PER_MONTH, most * HOURS_PER_MONTH, currency)
-    return costs

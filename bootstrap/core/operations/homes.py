@@ -10,8 +10,8 @@ from bootstrap.core.data.losses import judge_step
 from bootstrap.core.data.steps import describe_fewer_places, describe_plan, describe_shrinking
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health.interruptions import interruption_notes
 from bootstrap.core.plan.homes import needs_homes, plan_rehoming
+from bootstrap.core.plan.interruptions import interruption_notes
 from bootstrap.core.session import Session
 from bootstrap.errors import require_possible
 from bootstrap.model.cluster import Pool

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from bootstrap.checkpoint import reach
-from bootstrap.core.health.notes import note_pushes
 from bootstrap.core.health.spread import ENLARGED
 from bootstrap.core.phases.console import Console
+from bootstrap.core.plan.notes import note_pushes
 from bootstrap.core.session import Session
 from bootstrap.errors import require_possible
 from bootstrap.model.resource import Plan

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from bootstrap.core.health.notes import note_builds
 from bootstrap.core.phases.console import Console
+from bootstrap.core.plan.notes import note_builds
 from bootstrap.core.plan.repositories import find_missing
 from bootstrap.core.session import Session
 from bootstrap.errors import require_possible

@@ -11,7 +11,6 @@ from bootstrap.agent.protocol.backups import DUMP, READ, RESTORE, VOLUME, Reques
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Note
-from bootstrap.core.health.unapplied import refuse_skipped
 from bootstrap.core.operations import data
 from bootstrap.core.operations.tasks import spread_new_stacks, wait_for_pools
 from bootstrap.core.phases.applying import apply_inside_swarm
@@ -23,6 +22,7 @@ from bootstrap.core.phases.reporting import report_versions
 from bootstrap.core.phases.up import apply_confirmed, confirm_and_push, prepare
 from bootstrap.core.phases.waiting import wait_for_swarm, wait_until_healthy
 from bootstrap.core.plan.stacks import list_deployed
+from bootstrap.core.plan.unapplied import refuse_skipped
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError, require_possible
 from bootstrap.model.backups import ID

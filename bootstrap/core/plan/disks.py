@@ -11,7 +11,6 @@ from typing import ClassVar, Self
 
 from bootstrap.agent.health import Note, shorten_list
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, DiskEntry
-from bootstrap.core.health.disks import note_successor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Data, KeptDisks, Pool
 from bootstrap.model.resource import Resource
@@ -232,3 +231,10 @@ def _lost_error(cluster: Cluster, name: str, disk_id: str) -> BootstrapError:
     again = f"bootstrap up {cluster.file} --new-disks"
     fix = f"restore a snapshot with `from: {{{name}: SNAPSHOT}}`, or run `{again}` to get an empty disk"
     return BootstrapError(f"{disk_id} does not exist any more", where=f"disk {name}", fix=fix, code="disk_lost")
+
+
+def note_successor(cluster: Cluster, old: Disk) -> Note:
+    """The note of a plan that creates a new disk with the name of this one."""
+    what = f"{old.name} gets a new disk; the present one, {old.id}, is kept until `down --purge`"
+    fix = f"`bootstrap roll {cluster.file}` then replaces its machine" if old.machine else "no machine uses it"
+    return Note("disk_replaced", None, what, fix)

@@ -11,8 +11,8 @@ from bootstrap.agent.protocol.constraints import HOSTNAME_KEY, NAME_KEY, key_of,
 from bootstrap.agent.protocol.names import LABEL_NAME
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.data.survey import DataSurvey
-from bootstrap.core.health.unapplied import note_wrong_name
 from bootstrap.core.plan.copies import adds_machine
+from bootstrap.core.plan.unapplied import note_wrong_name
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.providers.base import KnowsHostnames

@@ -15,16 +15,10 @@ from bootstrap.agent.protocol.homes import is_database_folder
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.drift import repeated_versions
-from bootstrap.core.health.exposure import removed_sites
 from bootstrap.core.health.failed_tasks import show_log
-from bootstrap.core.health.unapplied import (
-    differing_networks,
-    list_uncompared,
-    note_env_files,
-    note_not_applied,
-    relabelled_networks,
-    skipped_stacks,
-)
+from bootstrap.core.health.networks import differing_networks
+from bootstrap.core.health.uncompared import list_uncompared, skipped_stacks
+from bootstrap.core.plan.exposure import removed_sites
 from bootstrap.core.plan.homes import find_homes, refuse_undecided, with_homes
 from bootstrap.core.plan.host_names import with_host_names
 from bootstrap.core.plan.planning import diff, plan_replacing, refuse_unfinished_run
@@ -33,6 +27,7 @@ from bootstrap.core.plan.releases import with_origins, without_held
 from bootstrap.core.plan.repositories import IDENTITY_KINDS
 from bootstrap.core.plan.sites import merge_sites, shared_error
 from bootstrap.core.plan.stacks import require_stack, with_previews
+from bootstrap.core.plan.unapplied import note_env_files, note_not_applied, relabelled_networks
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.compose.updates import DATABASE_IMAGE
 from bootstrap.inventory.https.deployed import parse_deployed

@@ -14,31 +14,29 @@ from bootstrap.core.data.steps import describe_plan
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.drift import repeated_versions
-from bootstrap.core.health.exposure import removed_sites
 from bootstrap.core.health.failed_tasks import show_log
-from bootstrap.core.health.interruptions import closed_port_notes, interruption_notes
-from bootstrap.core.health.logs import note_new_containers
-from bootstrap.core.health.notes import mixed_engines, newer_agent, with_notes
-from bootstrap.core.health.unapplied import (
-    differing_networks,
-    ignored_sizes,
-    kept_options,
-    list_uncompared,
-    note_env_files,
-    note_kept,
-    relabelled_networks,
-    skipped_stacks,
-    unapplied_notes,
-)
+from bootstrap.core.health.networks import differing_networks
+from bootstrap.core.health.uncompared import list_uncompared, skipped_stacks
 from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.plan.additions import keep_foreign, list_marks, with_first_marks
 from bootstrap.core.plan.engine_versions import outdated_engines
+from bootstrap.core.plan.exposure import removed_sites
 from bootstrap.core.plan.features import PlanFacts, list_swarm_kinds, plan_features
 from bootstrap.core.plan.homes import with_homes
 from bootstrap.core.plan.host_names import with_host_names
+from bootstrap.core.plan.interruptions import closed_port_notes, interruption_notes
+from bootstrap.core.plan.notes import mixed_engines, newer_agent, note_new_containers, with_notes
 from bootstrap.core.plan.projects import with_projects
 from bootstrap.core.plan.releases import with_origins, without_held
 from bootstrap.core.plan.stacks import with_previews
+from bootstrap.core.plan.unapplied import (
+    ignored_sizes,
+    kept_options,
+    note_env_files,
+    note_kept,
+    relabelled_networks,
+    unapplied_notes,
+)
 from bootstrap.core.reads import read_swarm
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster

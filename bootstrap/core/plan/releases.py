@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from bootstrap.agent.protocol.releases import describe_commit
 from bootstrap.agent.protocol.report import StackReport
-from bootstrap.core.health.releases import note_releases
+from bootstrap.core.plan.release_notes import note_releases
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Action, Change, Plan
 from bootstrap.swarm.checkout import find_folder, read_origin

@@ -14,9 +14,9 @@ from bootstrap.agent.protocol.homes import LOCAL, User
 from bootstrap.agent.protocol.releases import Logins, RollbackRequest, describe_origin
 from bootstrap.core.data.losses import refuse_during_move
 from bootstrap.core.data.survey import DataSurvey
-from bootstrap.core.health.releases import note_rollback
 from bootstrap.core.plan.homes import plan_data, refuse_undecided, with_verdict
 from bootstrap.core.plan.planning import diff
+from bootstrap.core.plan.release_notes import note_rollback
 from bootstrap.core.plan.stacks import list_agents
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from bootstrap.agent.protocol.answers import Preview
-from bootstrap.core.health.unapplied import preview_notes
+from bootstrap.core.plan.unapplied import preview_notes
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.https import STACK

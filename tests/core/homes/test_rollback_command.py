@@ -136,7 +136,7 @@ def test_a_restart_names_an_anonymous_volume_and_protects_a_database(shop, path,
 def test_events_and_the_plan_of_a_stale_checkout_name_the_commit(shop, monkeypatch):
     origin = {"commit": "a" * 40, "dirty": True, "time": "2026-01-01T10:00:00Z", "user": "jane@laptop"}
     monkeypatch.setattr("bootstrap.core.plan.releases.read_origin", lambda _: origin)
-    monkeypatch.setattr("bootstrap.core.health.releases.lacks_commit", lambda _, commit: commit == "a" * 40)
+    monkeypatch.setattr("bootstrap.core.plan.release_notes.lacks_commit", lambda _, commit: commit == "a" * 40)
     release(shop, shop=stack())
 
     assert "shop at aaaaaaaaaaaa+dirty" in str(shop.run("events")["events"])

@@ -12,8 +12,8 @@ import pytest
 from bootstrap import inventory
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK
 from bootstrap.clouds.aws import Aws
-from bootstrap.core.health.notes import costs
 from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.notes import costs
 from bootstrap.core.plan.planning import diff
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster

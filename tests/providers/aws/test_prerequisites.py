@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from bootstrap.clouds.aws import READ_PREFIXES, Aws, AwsError
-from bootstrap.core.health.unapplied import unapplied_notes
 from bootstrap.core.plan.apply import apply
+from bootstrap.core.plan.unapplied import unapplied_notes
 from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers import object_lock

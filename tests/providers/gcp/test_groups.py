@@ -14,7 +14,7 @@ import pytest
 
 from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.metadata import MetadataUnavailable
-from bootstrap.core.health.unapplied import unapplied_notes
+from bootstrap.core.plan.unapplied import unapplied_notes
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp import logins, runner
