@@ -7,6 +7,7 @@ import os
 import threading
 from typing import Any, NamedTuple
 
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import AGENT_CONFIG, HOOKS_FOLDER
 
 
@@ -75,12 +76,3 @@ def read_json(path: str) -> dict[str, Any]:
 def canonical(value: Any) -> str:
     """A JSON text that is the same for equal values."""
     return json.dumps(value, sort_keys=True, separators=(",", ":"))
-
-
-def parse_object(text: str | bytes | None) -> dict[str, Any] | None:
-    """The JSON object in a text; None if it has anything else."""
-    try:
-        document = json.loads(text or "")
-    except ValueError:
-        return None
-    return document if isinstance(document, dict) else None

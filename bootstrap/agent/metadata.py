@@ -13,7 +13,8 @@ from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
 
 from .engine import unix_http
 from .errors import Unavailable
-from .files import parse_object, read_file
+from .files import read_file
+from .protocol.documents import parse_object
 from .protocol.names import CLIENTS_KEY
 from .store import Store
 

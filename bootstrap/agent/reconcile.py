@@ -17,8 +17,8 @@ from .member.arrival import Arrival
 from .member.hooks import POST_JOIN, find_hooks, start_hooks
 from .member.membership import Membership, Observation, Turn
 from .member.recent_state import RecentState
-from .member.steps import DONE, WIPE
 from .metadata import NOTICE_INTERVAL, RESERVE, Machine
+from .protocol.actions import DONE, WIPE
 
 if TYPE_CHECKING:
     from .leader.upkeep import Upkeep

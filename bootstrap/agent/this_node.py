@@ -15,7 +15,8 @@ from bootstrap.agent.protocol.control import Control
 
 from .context import Context, save_docker_root
 from .engine.api import classify
-from .files import parse_object, read_file, replace_file
+from .files import read_file, replace_file
+from .protocol.documents import parse_object
 
 BOOT = "boot"  # the contents of the progress file
 ENGINE = "engine"

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from bootstrap.agent.protocol.names import COPIED_IMAGES, is_copied
-from bootstrap.agent.stacks.registries import registry_of
+from bootstrap.agent.protocol.registries import registry_of
 from bootstrap.builds.image_files import search_archive
 from bootstrap.errors import BootstrapError
 from bootstrap.model.artifact_paths import ARTIFACT_REGISTRY

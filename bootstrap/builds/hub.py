@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from bootstrap.agent.stacks.registries import HUB, registry_of
+from bootstrap.agent.protocol.registries import HUB, registry_of
 from bootstrap.errors import BootstrapError
 from bootstrap.model.builds import Target
 from bootstrap.model.cluster import Cluster

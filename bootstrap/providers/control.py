@@ -159,8 +159,8 @@ def change_existing(store: ControlStore, cluster: str, how: Change, advice: str 
 
 
 def describe_backup(content: bytes, where: str) -> answers.Backup:
-    """The description of a backup (bootstrap/agent/recovery/backup.py). BootstrapError if it is damaged."""
-    from bootstrap.agent.recovery.backup import unpack  # noqa: PLC0415 - rarely needed
+    """The description of a backup (bootstrap/agent/store/backup_file.py). BootstrapError if it is damaged."""
+    from bootstrap.agent.store.backup_file import unpack  # noqa: PLC0415 - rarely needed
 
     try:
         return unpack(content)[0]
@@ -170,7 +170,7 @@ def describe_backup(content: bytes, where: str) -> answers.Backup:
 
 def read_node_key(content: bytes) -> str:
     """The key of the node that made a backup. It is encrypted if the swarm was autolocked."""
-    from bootstrap.agent.recovery.backup import read_state, unpack  # noqa: PLC0415 - rarely needed
+    from bootstrap.agent.store.backup_file import read_state, unpack  # noqa: PLC0415 - rarely needed
 
     return read_state(unpack(content)[1], "certificates/swarm-node.key")
 

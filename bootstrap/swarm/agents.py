@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import ClassVar, Self
 
-from bootstrap.agent.commands.install import release
 from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.names import release
 from bootstrap.agent.protocol.requests import Install
 from bootstrap.model.resource import OnlyUpdated
 from bootstrap.providers.base import Instance, Provider

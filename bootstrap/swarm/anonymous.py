@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 
 from bootstrap.agent.protocol import form, verbs
 from bootstrap.agent.protocol.homes import is_temporary
+from bootstrap.agent.protocol.machine import NONE
 from bootstrap.agent.protocol.status import NodeStatus
-from bootstrap.agent.reports.volumes import NONE
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.remote.agent import Agent

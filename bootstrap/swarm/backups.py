@@ -12,7 +12,7 @@ from typing import ClassVar
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.backups import READ, TEST_INTERVAL, BackupsReport, Configure, Item, Summary
-from bootstrap.agent.stacks.registries import registry_of
+from bootstrap.agent.protocol.registries import registry_of
 from bootstrap.errors import BootstrapError
 from bootstrap.model import units
 from bootstrap.model.backups import DataBackups

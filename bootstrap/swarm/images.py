@@ -10,8 +10,8 @@ from dataclasses import replace
 from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import MissingImage, NodeImages
+from bootstrap.agent.protocol.registries import registry_of
 from bootstrap.agent.protocol.report import StackReport
-from bootstrap.agent.stacks.registries import registry_of
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
 from bootstrap.remote.agent import Agent

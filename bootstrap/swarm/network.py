@@ -9,7 +9,6 @@ from typing import ClassVar
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.protocol.report import Network
-from bootstrap.agent.swarm.networks import TRY_IPSEC as TRY_IPSEC  # noqa: PLC0414 - `doctor` runs it without the agent
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import MissingImage, Preview, ServiceDifference
+from bootstrap.agent.protocol.registries import HUB, registry_of
 from bootstrap.agent.protocol.requests import Deployment, Volume
-from bootstrap.agent.stacks.registries import HUB, registry_of
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.resource import Action, FieldChange, ServiceChange

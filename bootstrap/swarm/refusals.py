@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from bootstrap.agent.protocol.control import FORMED, Control
-from bootstrap.agent.stacks.conflicts import find_blocking
+from bootstrap.agent.protocol.ports import find_blocking
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster
 from bootstrap.model.resource import Action, Change, Resource, shown_fields

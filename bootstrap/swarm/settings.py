@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol import report, verbs
 from bootstrap.agent.protocol.config import needs_restart
 from bootstrap.agent.protocol.control import NO_CONTROL, timer
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.report import LateService, NodeReport
 from bootstrap.agent.protocol.requests import Configure
 from bootstrap.errors import EXIT_USAGE, BootstrapError

@@ -16,10 +16,10 @@ from typing import Any, ClassVar, Self
 from urllib.parse import unquote
 
 from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.registries import HUB, OWN, registry_of
 from bootstrap.agent.protocol.releases import RESTORING, Origin
 from bootstrap.agent.protocol.report import StackReport
 from bootstrap.agent.protocol.requests import Deployment
-from bootstrap.agent.stacks.registries import HUB, OWN, registry_of
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Stack, StackFile
 from bootstrap.model.resource import Resource

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from bootstrap.agent.recovery.backup import pack
+from bootstrap.agent.store.backup_file import pack
 from bootstrap.core.operations.backup import (
     GROUP_LAUNCH_TIMEOUT,
     Backup,

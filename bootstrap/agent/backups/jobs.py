@@ -16,6 +16,7 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health import parse_time, repository
 from bootstrap.agent.protocol.backups import Snapshot
 from bootstrap.agent.protocol.names import JOB_PREFIX, LABEL_JOB
+from bootstrap.agent.protocol.registries import registry_of
 from bootstrap.agent.stacks import registries
 from bootstrap.agent.stacks.runner import EXPIRES, START_TIMEOUT, create_job, find_task, has_failed, pin_to
 from bootstrap.agent.swarm.services import Service, list_labelled
@@ -156,7 +157,7 @@ class Jobs:
 
     def _find_login(self, image: str) -> str:
         """A database's image needs none, since its node has it."""
-        registry = registries.registry_of(image)
+        registry = registry_of(image)
         if image != self._settings["summary"]["image"]:
             return ""
         if self._settings["login"] or not registries.has_own(self._context, registry):

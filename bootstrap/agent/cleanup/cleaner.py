@@ -12,9 +12,10 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine import dockerd
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import log
-from bootstrap.agent.files import parse_object, read_file, read_json, replace_file
+from bootstrap.agent.files import read_file, read_json, replace_file
 from bootstrap.agent.log_entry import parse_time
 from bootstrap.agent.logs import state as logs_state
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import is_copied
 from bootstrap.agent.stacks.built import list_needed
 from bootstrap.agent.swarm.services import list_services

@@ -16,16 +16,10 @@ from typing import Any, Optional
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.files import replace_file
-from bootstrap.agent.protocol.names import AGENT_PROGRAM
+from bootstrap.agent.protocol.names import AGENT_PROGRAM, release
 
 COMPLETE = "/usr/local/lib/bootstrap/installed"  # the boot script then keeps the agent: see agent.sh.j2
 _Files = dict[str, Optional[bytes]]
-
-
-def release(version: str) -> int:
-    """The number of the release in `3-5273ebd1e0c3`. It is 0 for the first release, whose versions had no number."""
-    number, _, build = version.partition("-")
-    return int(number) if build and number.isdigit() else 0
 
 
 def version_of(path: str) -> str:

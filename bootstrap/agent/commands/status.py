@@ -15,8 +15,9 @@ from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health.space import advise_space
 from bootstrap.agent.leader import duties, swarm_settings
 from bootstrap.agent.loops import list_stalled
-from bootstrap.agent.member.steps import DONE, JOIN, next_step
+from bootstrap.agent.member.steps import next_step
 from bootstrap.agent.metadata import Machine, list_machines
+from bootstrap.agent.protocol.actions import DONE, JOIN
 from bootstrap.agent.protocol.constraints import list_named
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, exists, stored_form
 from bootstrap.agent.protocol.machine import StalledLoop

@@ -12,7 +12,8 @@ from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError, Attempts, log, redact_line
-from bootstrap.agent.files import canonical, parse_object, read_file, replace_file
+from bootstrap.agent.files import canonical, read_file, replace_file
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.https import ADMIN_PORT, AGENT_PORT, PROXY_FOLDER, START_CONFIG, Offer
 
 from .certificates import choose_certificate

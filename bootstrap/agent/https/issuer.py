@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError, Attempts, log, redact_line
-from bootstrap.agent.files import canonical, parse_object, read_file, replace_file
+from bootstrap.agent.files import canonical, read_file, replace_file
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.https import (
     ADMIN_PORT,
     AGENT_PORT,

@@ -13,8 +13,9 @@ from typing import Any, Callable, NamedTuple
 from bootstrap.agent.context import Context
 from bootstrap.agent.protocol.constraints import NAME_KEY
 from bootstrap.agent.protocol.homes import list_pinned
+from bootstrap.agent.protocol.machine import SCRATCH
 from bootstrap.agent.protocol.names import LABEL_POOL
-from bootstrap.agent.reports.volumes import SCRATCH, Volumes, read_volumes
+from bootstrap.agent.reports.volumes import Volumes, read_volumes
 from bootstrap.agent.stacks.moved import as_deployed, read_move, starts_first
 from bootstrap.agent.stacks.record import list_changing
 from bootstrap.agent.swarm.nodes import name_of

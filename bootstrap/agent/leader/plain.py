@@ -6,8 +6,8 @@ import re
 from collections.abc import Collection, Mapping
 
 from bootstrap.agent.health import parse_time
+from bootstrap.agent.protocol.machine import FILLED
 from bootstrap.agent.protocol.spread import LABEL_SPREAD, allows_spreading
-from bootstrap.agent.reports.volumes import FILLED
 from bootstrap.agent.stacks import previous
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.moved import stops_together

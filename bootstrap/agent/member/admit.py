@@ -9,6 +9,7 @@ from bootstrap.agent import this_node
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError, explain
+from bootstrap.agent.protocol.actions import DONE, FOREIGN, LOSE_SEAT, REFUSED, TAKE_SEAT, WAIT, WIPE
 from bootstrap.agent.protocol.answers import Admitted, Founded
 from bootstrap.agent.protocol.control import Control, SecretPointer, parse_control, stored_form
 from bootstrap.agent.protocol.requests import Invitation
@@ -17,7 +18,7 @@ from bootstrap.agent.this_node import fingerprint
 
 from . import boot, daemon, enter
 from .membership import Membership, Turn
-from .steps import DONE, FOREIGN, LOSE_SEAT, REFUSED, TAKE_SEAT, WAIT, WIPE, Step
+from .steps import Step
 
 
 def invitation(context: Context, role: str) -> Invitation:

@@ -11,6 +11,7 @@ from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import RETRYABLE, AgentError, Refused, explain, log
 from bootstrap.agent.metadata import GONE, RESERVE, Machine, list_machines
+from bootstrap.agent.protocol import actions
 from bootstrap.agent.protocol.control import CLAIMED, FORMED, Change, Control, timer
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, observe
@@ -53,7 +54,7 @@ class Turn(NamedTuple):
     @property
     def ended(self) -> bool:
         """True if the node is a member or is not wanted any more."""
-        return self.step is not None and self.step.action in (steps.DONE, steps.IDLE)
+        return self.step is not None and self.step.action in (actions.DONE, actions.IDLE)
 
 
 class Membership:
@@ -112,23 +113,23 @@ class Membership:
     def _turn(self, skips: Callable[[steps.Step], bool]) -> Turn:
         observed = self._observe()
         step = steps.next_step(*observed, claim_is_stale=self._claim_is_stale(observed))
-        if step.action not in (steps.PENDING, steps.SEARCH):
+        if step.action not in (actions.PENDING, actions.SEARCH):
             self._pending_since = None
-            if step.action != steps.WIPE:
+            if step.action != actions.WIPE:
                 self._stop = None
                 self._end_silence()
         if observed.local.state != "active":  # it may have been removed from the swarm
             this_node.unset_joined(self._context)
-        if step.action in (steps.DONE, steps.IDLE):
+        if step.action in (actions.DONE, actions.IDLE):
             self._logged = self._logged[-1:]  # log a success again if there was trouble before
         self._log_once(": ".join(filter(None, (step.action, step.why, step.fix))))
         if skips(step):
             return Turn(step, _POLL_INTERVAL, observed)
         if handler := self._handlers().get(step.action):
             handler(observed)
-        if step.action in (steps.DONE, steps.IDLE):
+        if step.action in (actions.DONE, actions.IDLE):
             self._refused, self._waiting_since = 0, self._context.clock.now()
-        waits = handler is None or step.action in (steps.PENDING, steps.SEARCH, steps.UNLOCK, steps.WIPE)
+        waits = handler is None or step.action in (actions.PENDING, actions.SEARCH, actions.UNLOCK, actions.WIPE)
         return Turn(step, _POLL_INTERVAL if waits else 0.0, observed)
 
     def _observe(self) -> Observation:
@@ -136,7 +137,7 @@ class Membership:
         # The engine comes first: on ssh, the store is in the engine too, and only reports that it is not available.
         if self._recent and (local := self._recent.confirm()):
             observed = self._add_control(local, me)
-            if steps.next_step(*observed).action == steps.DONE:  # all other steps need a new answer
+            if steps.next_step(*observed).action == actions.DONE:  # all other steps need a new answer
                 return observed
         # Each time, because another process of this machine may have joined since.
         return self._add_control(self._recent.observe() if self._recent else observe(self._context), me)
@@ -165,18 +166,20 @@ class Membership:
 
     def _handlers(self) -> dict[str, Callable[[Observation], None]]:
         return {
-            steps.CLAIM: self._claim,
-            steps.TAKE_OVER: self._take_over,
-            steps.INIT: self._init,
-            steps.PUBLISH: lambda observed: enter.publish(self._context, observed.control, observed.me, observed.local),
-            steps.TAKE_SEAT: self._take_seat,
-            steps.LOSE_SEAT: self._lose_seat,
-            steps.JOIN: self._join,
-            steps.WIPE: lambda _: self._leave(),
-            steps.PENDING: lambda _: self._leave_after(enter.PENDING_TIMEOUT),
-            steps.SEARCH: lambda _: self._leave_after(_SEARCH_TIMEOUT),
-            steps.UNLOCK: self._unlock,
-            steps.DONE: self._done,
+            actions.CLAIM: self._claim,
+            actions.TAKE_OVER: self._take_over,
+            actions.INIT: self._init,
+            actions.PUBLISH: lambda observed: enter.publish(
+                self._context, observed.control, observed.me, observed.local
+            ),
+            actions.TAKE_SEAT: self._take_seat,
+            actions.LOSE_SEAT: self._lose_seat,
+            actions.JOIN: self._join,
+            actions.WIPE: lambda _: self._leave(),
+            actions.PENDING: lambda _: self._leave_after(enter.PENDING_TIMEOUT),
+            actions.SEARCH: lambda _: self._leave_after(_SEARCH_TIMEOUT),
+            actions.UNLOCK: self._unlock,
+            actions.DONE: self._done,
         }
 
     def _swap(self, change: Change, me: Machine) -> None:
@@ -188,7 +191,7 @@ class Membership:
         boot = this_node.boot_id(self._context)
         reach("join.claim")
         self._swap(lambda stored: rules.claim(stored, observed.me.instance, boot), observed.me)
-        self._context.record(steps.CLAIM, node=observed.me.hostname, epoch=observed.control["epoch"] + 1)
+        self._context.record(actions.CLAIM, node=observed.me.hostname, epoch=observed.control["epoch"] + 1)
         reach("join.claimed")
 
     def _take_over(self, observed: Observation) -> None:
@@ -196,7 +199,7 @@ class Membership:
         boot, epoch = this_node.boot_id(self._context), observed.control["epoch"]
         reach("join.take_over")
         self._swap(lambda stored: rules.take_over(stored, observed.me.instance, boot, epoch), observed.me)
-        self._context.record(steps.TAKE_OVER, node=observed.me.hostname, epoch=epoch + 1)
+        self._context.record(actions.TAKE_OVER, node=observed.me.hostname, epoch=epoch + 1)
         reach("join.taken_over")
 
     def _init(self, observed: Observation) -> None:

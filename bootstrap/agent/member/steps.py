@@ -5,28 +5,26 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from bootstrap.agent.metadata import GONE, RESERVE, Machine
+from bootstrap.agent.protocol.actions import (
+    CLAIM,
+    DONE,
+    FOREIGN,
+    IDLE,
+    INIT,
+    JOIN,
+    LOSE_SEAT,
+    PENDING,
+    PUBLISH,
+    SEARCH,
+    TAKE_OVER,
+    TAKE_SEAT,
+    UNLOCK,
+    WAIT,
+    WIPE,
+)
 from bootstrap.agent.protocol.control import ABSENT, CLAIMED, EMPTY, FORMED, Control
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import Local, is_ours, remembers
-
-# The steps.
-WAIT = "wait"  # nothing can be done yet
-IDLE = "idle"  # the machine is not wanted
-DONE = "done"  # the node is a member
-CLAIM = "claim"
-TAKE_OVER = "take over"
-INIT = "init"
-PUBLISH = "publish"
-TAKE_SEAT = "take seat"
-LOSE_SEAT = "lose seat"
-JOIN = "join"
-REFUSED = "refused"  # an invited host has failed to join: the token was rotated, or it reaches no manager
-WIPE = "wipe"
-PENDING = "pending"
-UNLOCK = "unlock"
-SEARCH = "search"  # the engine looks for a manager of a recovered swarm
-FOREIGN = "foreign"  # the engine is in a swarm that this cluster never had, and only an operator may leave it
-
 
 _RESTORE_QUORUM = (
     "wait half a minute, as the managers may be electing a leader; if this persists, start the managers that are down, "

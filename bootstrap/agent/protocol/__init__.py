@@ -13,6 +13,10 @@ names               labels, hooks, secrets and paths that both use
 constraints         the placement constraints of services, which both evaluate
 durations           their notation in the inventory and in labels
 spread              the label that keeps the tasks of a service where they are
+actions             the steps of a node on its way into the swarm
+ports, registries   which ports collide, and from which registry an image comes
+ipsec               the command that tests a kernel for encrypted networks
+documents           reads JSON that may be damaged
 text                removes control characters from the text that both pass on
 
 Times are ISO 8601 in UTC. An instance is the provider's ID of a machine; on ssh it is the host's machine ID.

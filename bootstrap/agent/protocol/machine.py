@@ -28,6 +28,10 @@ FAILURE_LIMIT = 300.0  # seconds for which a loop of the agent may fail, or a no
 Fault = Literal[
     "disk_full", "inodes_full", "disk_failed", "firewall_missing", "forwarding_off", "bridge_down", "network_blocked"
 ]
+# What a service has in anonymous volumes on one node, in the answer of `reported-volumes`.
+NONE = "none"
+SCRATCH = "scratch"  # its anonymous volumes are empty, or at a path such as /tmp
+FILLED = "filled"
 
 
 class Share(TypedDict):

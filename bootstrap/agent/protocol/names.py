@@ -84,3 +84,9 @@ SHARED_VOLUMES = ("nfs", "nfs4", "cifs")  # types of volumes that are on another
 TEMPORARY_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")  # of a node: without data, but with sockets
 SERVICE_LABEL = "com.docker.swarm.service.name"  # of a task's container
 TASK_LABEL = "com.docker.swarm.task.id"
+
+
+def release(version: str) -> int:
+    """The number of the release in `3-5273ebd1e0c3`. It is 0 for the first release, whose versions had no number."""
+    number, _, build = version.partition("-")
+    return int(number) if build and number.isdigit() else 0

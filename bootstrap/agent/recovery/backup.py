@@ -3,21 +3,14 @@
 Docker requires the engine to be off while its files are copied. So a backup restarts the engine of one manager, and
 `agent boot`, which runs before each start of the engine, makes the copy. systemd starts the engine again even if the
 process that asked for the backup has ended.
-
-A backup is a tar file. `backup.json` describes it, and `swarm.tar.gz` is the engine's directory `swarm` with the keys of
-the swarm. With `autolock`, these keys are encrypted with the unlock key, which is not in the backup.
 """
 
 from __future__ import annotations
 
 import contextlib
 import hashlib
-import io
-import json
 import os
 import re
-import tarfile
-import time
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -43,14 +36,12 @@ from bootstrap.agent.protocol.names import is_suspended
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
+from bootstrap.agent.store.backup_file import FORMAT, pack
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Node
 from bootstrap.agent.swarm.tasks import count_running, read_node_tasks
 from bootstrap.agent.this_node import Local, observe
 
-FORMAT = 1
-DESCRIPTION = "backup.json"
-ARCHIVE = "swarm.tar.gz"
 _APPOINTMENT_TTL = 1800.0  # seconds after which another manager gets a scheduled backup that was not made
 # The same after an attempt that may have restarted an engine, since the next one could fail too.
 _RETRY_INTERVAL = 6 * 3600.0
@@ -136,41 +127,6 @@ def _describe(context: Context, control: Control, local: Local, archive: bytes, 
         "address": local.address, "autolock": autolock,
         "sha256": hashlib.sha256(archive).hexdigest(),
     }  # fmt: skip
-
-
-def pack(described: Backup, archive: bytes) -> bytes:
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as backup:
-        for name, data in ((DESCRIPTION, json.dumps(described, indent=1).encode() + b"\n"), (ARCHIVE, archive)):
-            entry = tarfile.TarInfo(name)
-            entry.size, entry.mode, entry.mtime = len(data), 0o600, int(time.time())
-            backup.addfile(entry, io.BytesIO(data))
-    return buffer.getvalue()
-
-
-def unpack(content: bytes) -> tuple[Backup, bytes]:
-    """The description and the archive of a backup. Raises AgentError if it is damaged, or of a newer format."""
-    try:
-        with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as backup:
-            parts = {part.name: (backup.extractfile(part) or io.BytesIO()).read() for part in backup if part.isfile()}
-        described, archive = json.loads(parts[DESCRIPTION]), parts[ARCHIVE]
-        wrong = "" if described["sha256"] == hashlib.sha256(archive).hexdigest() else "its checksum is wrong"
-        newer = described["format"] > FORMAT
-    except (tarfile.TarError, ValueError, LookupError, TypeError) as error:
-        wrong, newer = explain(error), False
-    if wrong or newer:
-        what = "the backup is of a newer version of bootstrap" if newer else f"the backup is damaged: {wrong}"
-        fix = "use that version" if newer else "use another backup"
-        raise AgentError(what, fix=fix, code="bad_backup")
-    return described, archive
-
-
-def read_state(archive: bytes, name: str) -> str:
-    """The text of a file in the archive; "" if it is missing."""
-    with tarfile.open(fileobj=io.BytesIO(archive)) as state:
-        member = next((entry for entry in state if entry.name == name and entry.isfile()), None)
-        file = state.extractfile(member) if member else None
-        return file.read().decode("utf-8", "replace") if file else ""
 
 
 def back_up(context: Context, *, downtime: bool = False, timeout: float = _STABLE_TIMEOUT) -> Backup:

@@ -34,12 +34,12 @@ from bootstrap.agent.protocol.control import RECOVERING, Control, RaftMember, pa
 from bootstrap.agent.protocol.names import JOIN_TOKEN, RAFT_PORT
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
+from bootstrap.agent.store.backup_file import unpack
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.this_node import observe
 
 from . import recover
-from .backup import unpack
 from .homes import States, correct_homes
 
 _JOIN_TIMEOUT = 240.0  # seconds to join, and to take over the lead

@@ -6,13 +6,10 @@ from collections.abc import Mapping
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.protocol.homes import is_temporary
-from bootstrap.agent.protocol.machine import MachineReport
+from bootstrap.agent.protocol.machine import FILLED, NONE, SCRATCH, MachineReport
 
 from .inbox import INBOX, read_from_resident
 
-NONE = "none"
-SCRATCH = "scratch"  # its anonymous volumes are empty, or at a path such as /tmp
-FILLED = "filled"
 Volumes = Mapping[str, Mapping[str, str]]  # one of these, by node ID and by the name of a service that runs there
 
 

@@ -3,26 +3,21 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import log
+from bootstrap.agent.protocol.ports import Claims, find_blocking
 from bootstrap.agent.protocol.report import Port
 from bootstrap.agent.swarm.services import Service, list_services, update_service
 from bootstrap.agent.swarm.specs import NAMESPACE, Spec, ports_of
 
 from . import record
 
-Claims = Mapping[str, Sequence[Sequence[Any]]]  # the ports of services, by name
 _RELEASE_TIMEOUT = 30.0  # seconds until swarm has freed a port
 _REMOVAL_TIMEOUT = 90.0  # seconds for the containers of a removed stack to stop
-
-
-def collide(port: Sequence[Any], other: Sequence[Any]) -> bool:
-    """Whether swarm refuses these ports for two services. It allows them if both have `mode: host`."""
-    return tuple(port[:2]) == tuple(other[:2]) and bool(port[2] or other[2])
 
 
 def published_ports(ports: Iterable[Spec]) -> list[Port]:
@@ -32,14 +27,6 @@ def published_ports(ports: Iterable[Spec]) -> list[Port]:
 
 def _port(raw: Mapping[str, Any]) -> Port:
     return int(raw.get("PublishedPort") or 0), str(raw.get("Protocol") or "tcp"), raw.get("PublishMode") != "host"
-
-
-def find_blocking(held: Iterable[Port], holder: str, wanted: Claims) -> list[Port]:
-    """The ports of the service `holder` that collide with those that other services want."""
-    others: dict[int, list[Sequence[Any]]] = {}
-    for port in (port for name, ports in wanted.items() if name != holder for port in ports):
-        others.setdefault(port[0], []).append(port)
-    return [port for port in held if any(collide(port, other) for other in others.get(port[0], ()))]
 
 
 def free_ports(context: Context, wanted: Claims) -> None:

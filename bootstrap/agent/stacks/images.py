@@ -11,6 +11,7 @@ from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.engine.distribution import is_missing, needs_login
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.answers import NodeImages
+from bootstrap.agent.protocol.registries import HUB, registry_of
 from bootstrap.agent.protocol.requests import Deployment
 
 from . import registries
@@ -32,7 +33,7 @@ def look_up_all(context: Context, logins: Mapping[str, str], wanted: Deployment)
 
 
 def _look_up(context: Context, image: str, login: str, wanted: Deployment) -> str:
-    registry, engine = registries.registry_of(image), context.engine
+    registry, engine = registry_of(image), context.engine
     try:
         if registry in (wanted.get("logins") or {}) and "password" not in wanted["logins"][registry]:
             login = registries.auth_header(context, registry)
@@ -48,7 +49,7 @@ def _look_up(context: Context, image: str, login: str, wanted: Deployment) -> st
 
 def _asks_only_mirror(engine: Engine, registry: str) -> bool:
     """Whether a pull may find an image that the lookup has not found."""
-    info = engine.info() if registry == registries.HUB else {}
+    info = engine.info() if registry == HUB else {}
     major = str(info.get("ServerVersion")).partition(".")[0]
     is_old = major.isdigit() and int(major) < _ASKS_BEYOND_MIRRORS
     return is_old and bool((info.get("RegistryConfig") or {}).get("Mirrors"))

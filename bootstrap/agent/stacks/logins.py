@@ -8,8 +8,10 @@ from contextlib import suppress
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import RETRYABLE, log
+from bootstrap.agent.protocol.machine import NONE, SCRATCH
+from bootstrap.agent.protocol.registries import OWN, registry_of
 from bootstrap.agent.protocol.requests import Deployment
-from bootstrap.agent.reports.volumes import NONE, SCRATCH, read_volumes
+from bootstrap.agent.reports.volumes import read_volumes
 from bootstrap.agent.swarm.services import Service, list_services, update_service
 from bootstrap.agent.swarm.specs import Spec, template_of
 from bootstrap.agent.swarm.tasks import Task, read_tasks
@@ -90,7 +92,7 @@ def choose_login(context: Context, spec: Spec, logins: dict[str, dict[str, str]]
     from .rehearsal import ask_login  # the resident agent does not need its HTTP server
 
     image = template_of(spec).image
-    registry = registries.registry_of(image)
+    registry = registry_of(image)
     if registry in logins:
         return ask_login(context, image, {registry: logins[registry]})
     return find_login(context, spec) or ("" if has_login else ask_login(context, image, {}))
@@ -114,13 +116,13 @@ def drop_refused(
         if name in new
     }
     answers = look_up_all(context, headers, {"files": [], "env": {}, "hash": ""}) if headers else {}
-    refused = {registries.registry_of(image) for image, answer in answers.items() if answer == REFUSED}
+    refused = {registry_of(image) for image, answer in answers.items() if answer == REFUSED}
     return {name: login for name, login in logins.items() if name not in refused}
 
 
 def _find_renewable(context: Context, spec: Spec, logins: Mapping[str, Set[str]] | None) -> str:
     """The registry of a service's image if this machine may replace the service's login to it, else ""."""
-    replaced = [{registries.OWN}] if context.metadata.passwords_last else [{registries.OWN}, set()]
+    replaced = [{OWN}] if context.metadata.passwords_last else [{OWN}, set()]
     registry = registries.find_registry(spec)
     allowed = logins is None or logins.get(registry, set()) in replaced
     return registry if allowed and registries.has_own(context, registry) else ""

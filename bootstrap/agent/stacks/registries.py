@@ -16,18 +16,12 @@ from typing import Any
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError, Unavailable
 from bootstrap.agent.files import read_json
+from bootstrap.agent.protocol.registries import HUB, registry_of
 from bootstrap.agent.protocol.requests import PERMISSION_TIMEOUT
 from bootstrap.agent.swarm.services import Service
 from bootstrap.agent.swarm.specs import Spec, template_of
 
-OWN = "own identity"  # the fingerprint of a login without a password
-HUB = "docker.io"  # in names of images
 _HUB_KEY = "https://index.docker.io/v1/"  # in config.json
-
-
-def registry_of(image: str) -> str:
-    first, slash, _ = image.partition("/")
-    return first if slash and (first == "localhost" or "." in first or ":" in first) else HUB
 
 
 def find_registry(spec: Spec) -> str:

@@ -10,6 +10,7 @@ from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.answers import MissingImage, RollbackPreview
 from bootstrap.agent.protocol.names import is_copied
+from bootstrap.agent.protocol.ports import find_blocking
 from bootstrap.agent.protocol.releases import Logins
 from bootstrap.agent.swarm.services import list_services, parse_service
 from bootstrap.agent.swarm.specs import Spec, find_replicas, mode_of, ports_of, template_of, without_pins
@@ -74,7 +75,7 @@ def _require_possible(engine: Engine, stack: str, old: Mapping[str, Spec], new: 
         raise AgentError(what, where=f"stack {stack}", fix=fix, code="fixed_mode")
     claims = {name: conflicts.published_ports(ports_of(spec)) for name, spec in new.items()}
     for service in (service for service in list_services(engine) if service.stack != stack):
-        if taken := conflicts.find_blocking(conflicts.published_ports(ports_of(service.spec)), service.name, claims):
+        if taken := find_blocking(conflicts.published_ports(ports_of(service.spec)), service.name, claims):
             what = f"the earlier release publishes port {taken[0][0]}, which service {service.name} has now"
             fix = "free the port, then run the same command again"
             raise AgentError(what, where=f"stack {stack}", fix=fix, code="no_release")

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol.control import Control, parse_control, stored_form
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import BACKUP_SUFFIX, JOIN_TOKEN
 from bootstrap.agent.protocol.report import Beat, Generation
 

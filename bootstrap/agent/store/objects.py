@@ -7,8 +7,8 @@ import re
 from contextlib import suppress
 from typing import Any, Protocol
 
-from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol.control import Control, parse_control, stored_form
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import BACKUP_SUFFIX
 from bootstrap.agent.protocol.report import Beat, Generation
 

@@ -18,8 +18,9 @@ from typing import TYPE_CHECKING, Any
 
 from bootstrap.agent.engine.api import Engine, EngineError, encode
 from bootstrap.agent.errors import Refused, log
-from bootstrap.agent.files import canonical, parse_object, read_json, replace_file
+from bootstrap.agent.files import canonical, read_json, replace_file
 from bootstrap.agent.protocol.control import DEFAULT_BACKUP, FORMED, Control, parse_control, stored_form
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import CONTROL_COPY, UNLOCK_KEY
 from bootstrap.agent.protocol.report import Beat, Generation
 

@@ -13,7 +13,8 @@ from typing import Any, Callable, Generic, TypeVar, cast
 
 from bootstrap.agent.engine.api import Engine, EngineError, encode
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.files import canonical, parse_object
+from bootstrap.agent.files import canonical
+from bootstrap.agent.protocol.documents import parse_object
 
 Settings = TypeVar("Settings")
 Ledger = TypeVar("Ledger")

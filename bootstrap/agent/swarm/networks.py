@@ -9,6 +9,7 @@ from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.files import replace_file
 from bootstrap.agent.protocol.answers import Done
+from bootstrap.agent.protocol.ipsec import TRY_IPSEC
 from bootstrap.agent.protocol.report import Network, NetworkReport
 
 from .services import Service, list_services
@@ -16,12 +17,6 @@ from .tasks import query_tasks
 
 OURS = "bootstrap.network"
 _SHAPE = ("encrypted", "attachable", "internal", "subnet")
-_ADD_STATE = (
-    "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 256 mode transport "
-    f"aead 'rfc4106(gcm(aes))' 0x{'1' * 40} 64"
-)
-# Adds what Docker adds for an encrypted network, in a network namespace of its own. Only 0 and 3 are answers.
-TRY_IPSEC = ("unshare", "--net", "sh", "-c", f"ip link >/dev/null || exit 1; {_ADD_STATE} || exit 3")
 
 
 def has_ipsec(run: str) -> bool | None:

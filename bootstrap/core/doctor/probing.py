@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Any
 
 from bootstrap.agent.health.faults import advise_restart
+from bootstrap.agent.protocol.ipsec import TRY_IPSEC
 from bootstrap.agent.protocol.machine import REPORT_PORT
 from bootstrap.agent.protocol.names import GOSSIP_PORT, RAFT_PORT
 from bootstrap.agent.protocol.status import Status
@@ -21,7 +22,6 @@ from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Result, Runner
-from bootstrap.swarm.network import TRY_IPSEC
 
 PROBE = "core/doctor/probe.py"
 LISTEN_TIMEOUT = 12.0  # seconds for packets between the nodes; healthy nodes need less than two

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, Self, TypeVar
 
 from bootstrap.agent.errors import AgentError
-from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import (
     DEFAULT_TIMERS,
@@ -26,6 +25,7 @@ from bootstrap.agent.protocol.control import (
     parse_control,
     stored_form,
 )
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.report import Generation
 from bootstrap.agent.protocol.requests import Invitation, SwapControl
 from bootstrap.agent.store import NO_GENERATION, Event, StaleWrite, StoreUnavailable

@@ -12,8 +12,8 @@ from functools import cache, partial
 from itertools import chain
 from typing import Any, ClassVar
 
-from bootstrap.agent.member.steps import DONE, LOSE_SEAT, REFUSED, TAKE_SEAT
 from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.actions import DONE, LOSE_SEAT, REFUSED, TAKE_SEAT
 from bootstrap.agent.protocol.control import CLAIMED, EMPTY, FORMED, Control, HostRecord, parse_control
 from bootstrap.agent.protocol.names import CLIENTS_KEY
 from bootstrap.agent.protocol.requests import Invitation

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from operator import itemgetter
 from typing import Any
 
-from bootstrap.agent.files import parse_object
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, HostRecord, exists, parse_control
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import AGENT_CONFIG, AGENT_PROGRAM, CLIENTS_KEY, MOUNTS_FILE
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Host, Pool, Role

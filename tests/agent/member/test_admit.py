@@ -13,9 +13,9 @@ from bootstrap.agent.commands.handlers import leave
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.member.admit import FOREIGN, REFUSED, admit, create_swarm, invitation
-from bootstrap.agent.member.steps import DONE, LOSE_SEAT, TAKE_SEAT
 from bootstrap.agent.member.stop_tasks import stop_tasks
 from bootstrap.agent.metadata import InventoryMetadata, Machine
+from bootstrap.agent.protocol.actions import DONE, LOSE_SEAT, TAKE_SEAT
 from bootstrap.agent.protocol.control import FORMED
 from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store import control as rules

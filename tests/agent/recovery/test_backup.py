@@ -18,7 +18,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.member import state_copy
 from bootstrap.agent.recovery import backup
-from bootstrap.agent.store import StoreUnavailable
+from bootstrap.agent.store import StoreUnavailable, backup_file
 from tests.agent.fake_service import FakeService, with_service
 from tests.agent.fakes import Cluster, Host, formed_cluster
 from tests.agent.interruption import KilledError, kill
@@ -86,17 +86,17 @@ def test_a_backup_has_the_state_and_describes_it(cluster: Cluster) -> None:
     backup.save(host.context, described, content)
 
     parts = files(content)
-    assert json.loads(parts[backup.DESCRIPTION]) == described
+    assert json.loads(parts[backup_file.DESCRIPTION]) == described
     assert described["swarm_id"] == cluster.control["swarm_id"]
     assert (described["uid"], described["epoch"], described["autolock"]) == ("uid-1", 1, False)
-    state = files(parts[backup.ARCHIVE])
+    state = files(parts[backup_file.ARCHIVE])
     assert state["raft/wal/0.wal"] == f"{host.instance} raft/wal/0.wal".encode()
     assert not [name for name in state if name.startswith("worker") or name.endswith(".tmp")]
     assert cluster.store.backed_up == {described["name"]: content}
     assert cluster.control["last_backup"]["created"] == described["created"]
     assert cluster.store.audit[-1]["what"] == "backup"
     assert restarts(cluster) == [host.instance]
-    assert not Path(host.context.paths.state, backup.ARCHIVE).exists()  # it contains the swarm's keys
+    assert not Path(host.context.paths.state, backup_file.ARCHIVE).exists()  # it contains the swarm's keys
 
 
 def test_the_copy_is_only_readable_by_root_and_made_only_once(cluster: Cluster) -> None:
@@ -105,7 +105,7 @@ def test_the_copy_is_only_readable_by_root_and_made_only_once(cluster: Cluster) 
     Path(host.context.paths.run, "backup").touch()
 
     service(host).restart()
-    copy = Path(host.context.paths.state, backup.ARCHIVE)
+    copy = Path(host.context.paths.state, backup_file.ARCHIVE)
     assert stat.S_IMODE(copy.stat().st_mode) == 0o600
     copy.unlink()
     service(host).restart()
@@ -127,7 +127,7 @@ def test_a_failed_copy_does_not_keep_the_engine_off(
     with pytest.raises(AgentError, match="was not copied"):
         backup.make(host.context)
 
-    assert list(Path(host.context.paths.state).glob(f"{backup.ARCHIVE}*")) == []  # else the disk would stay full
+    assert list(Path(host.context.paths.state).glob(f"{backup_file.ARCHIVE}*")) == []  # else the disk would stay full
     assert host.engine.up
     assert cluster.control["change"] is None
 
@@ -153,7 +153,7 @@ def test_after_a_crash_the_next_backup_succeeds(cluster: Cluster, step: str) -> 
 
     assert host.engine.up
     assert cluster.control["last_backup"]["name"] == described["name"]
-    assert not Path(host.context.paths.state, backup.ARCHIVE).exists()
+    assert not Path(host.context.paths.state, backup_file.ARCHIVE).exists()
 
 
 def test_two_backups_on_one_manager_do_not_delete_each_other_s_copy(

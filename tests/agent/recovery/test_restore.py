@@ -16,7 +16,7 @@ from bootstrap.agent import reconcile, this_node
 from bootstrap.agent.errors import AgentError, Refused
 from bootstrap.agent.member import hooks
 from bootstrap.agent.recovery import backup, recover, restore
-from bootstrap.agent.store import NO_GENERATION, StoreUnavailable
+from bootstrap.agent.store import NO_GENERATION, StoreUnavailable, backup_file
 from tests.agent.fake_service import with_service
 from tests.agent.fakes import Cluster, formed_cluster
 from tests.agent.member.test_admit import BareHosts
@@ -37,7 +37,7 @@ def packed(cluster: Cluster, content: bytes, **changed: Any) -> bytes:
     control = cluster.control
     known = {"format": 1, "uid": control["uid"], "swarm_id": control["swarm_id"], "engine": "26.1.5", "name": "b1"}
     described = {**known, "sha256": backup.hashlib.sha256(content).hexdigest(), "node_id": "n1", "address": "10.91.0.1"}
-    return backup.pack({**described, **changed}, content)
+    return backup_file.pack({**described, **changed}, content)
 
 
 @pytest.fixture
@@ -48,14 +48,14 @@ def cluster(tmp_path: Path) -> Cluster:
 def test_a_damaged_backup_is_refused(cluster: Cluster) -> None:
     """Wherever it is cut, and whichever part of the state changed."""
     whole = packed(cluster, archive("raft/wal"))
-    assert backup.unpack(whole)[0]["name"] == "b1"
+    assert backup_file.unpack(whole)[0]["name"] == "b1"
     cut = [whole[:length] for length in (0, 100, 600, 1600)]
     changed = whole.replace(b"\x1f\x8b", b"\x1f\x8c")
     for damaged in (*cut, changed, b"text", packed(cluster, b"", sha256="0")):
         with pytest.raises(AgentError, match="damaged"):
-            backup.unpack(damaged)
+            backup_file.unpack(damaged)
     with pytest.raises(AgentError, match="newer version"):
-        backup.unpack(packed(cluster, b"", format=2))
+        backup_file.unpack(packed(cluster, b"", format=2))
 
 
 @pytest.mark.parametrize(
@@ -168,7 +168,7 @@ class RestoringHost:
         content = archive("raft/wal")
         digest = backup.hashlib.sha256(content).hexdigest()
         described = {**known, "format": 1, "sha256": digest, "node_id": self.member[1], "address": address}
-        return restore.restore(self.host.context, backup.pack(described, content))
+        return restore.restore(self.host.context, backup_file.pack(described, content))
 
 
 def test_on_ssh_another_backup_can_be_restored_after_a_first_attempt(

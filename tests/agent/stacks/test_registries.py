@@ -16,6 +16,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.gcp.metadata import GcpMetadata
 from bootstrap.agent.metadata import Metadata, MetadataUnavailable
+from bootstrap.agent.protocol.registries import OWN, registry_of
 from bootstrap.agent.stacks import record, registries
 from bootstrap.agent.stacks.logins import deployed_logins, renew_logins
 from bootstrap.inventory.providers import provider_named
@@ -174,7 +175,7 @@ def test_one_service_does_not_block_the_others() -> None:
 
 
 @pytest.mark.parametrize(("deployed", "renewed", "lasting"), [
-    ({}, True, False), ({CLOUD: ""}, True, False), ({CLOUD: registries.OWN}, True, True),
+    ({}, True, False), ({CLOUD: ""}, True, False), ({CLOUD: OWN}, True, True),
     ({CLOUD: "5d41402abc4b2a76"}, False, False),
 ])  # fmt: skip
 def test_the_machine_s_identity_replaces_no_password(deployed: dict[str, str], renewed: bool, lasting: bool) -> None:
@@ -238,7 +239,7 @@ def test_docker_s_client_gets_old_and_new_logins(tmp_path: Path, monkeypatch: py
     ],
 )
 def test_the_registry_of_an_image(image: str, registry: str) -> None:
-    assert registries.registry_of(image) == registry
+    assert registry_of(image) == registry
 
 
 def test_agent_and_inventory_agree_on_the_registries_of_a_cloud() -> None:

@@ -10,7 +10,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from bootstrap.agent.engine.api import Engine
-from bootstrap.agent.swarm.networks import TRY_IPSEC
+from bootstrap.agent.protocol.ipsec import TRY_IPSEC
 from bootstrap.lab import cgroups, command, lan, network, paths, records
 from tests.e2e.face import eventually
 from tests.e2e.https.rig import RESOLVER

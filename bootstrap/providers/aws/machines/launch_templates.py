@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, ClassVar, Self
 
 from bootstrap.agent.aws.fetch import agent_key
-from bootstrap.agent.files import parse_object
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import DATA_DEVICE, XEN_DATA_DEVICE
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Self
 
-from bootstrap.agent.files import parse_object
 from bootstrap.agent.gcp.fetch import agent_key
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.names import RESERVE_MARK
 from bootstrap.clouds.gcp.errors import GcpError
 from bootstrap.errors import BootstrapError
