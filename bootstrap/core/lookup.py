@@ -9,7 +9,8 @@ from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.core.operations.remove import Member
 from bootstrap.core.operations.successors import read_enlarged
-from bootstrap.core.session import Session, no_cluster_error
+from bootstrap.core.reads import no_cluster_error
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.providers.base import Instance

@@ -1,16 +1,36 @@
-"""Reads of a cluster that the session and the planning share."""
+"""Reads of a cluster that the session, the planning and the waits share."""
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import asdict
 
-from bootstrap.providers.base import CachesReads, Provider
+from bootstrap.core.trail import OWN_RUNS
+from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import Cluster
+from bootstrap.providers.base import (
+    CachesReads,
+    ListsPartially,
+    Provider,
+)
 from bootstrap.swarm.view import Silence, View, asked_early, observe
 
 
 def one_pass(provider: Provider) -> AbstractContextManager[None]:
     """Read each of a cloud's lists once while the block runs."""
     return provider.one_pass() if isinstance(provider, CachesReads) else nullcontext()
+
+
+def partial_lists(provider: Provider) -> AbstractContextManager[Collection[str]]:
+    """Read what the provider can list. Yields the zones that are missing."""
+    return provider.partial_lists() if isinstance(provider, ListsPartially) else nullcontext(())
+
+
+def find_other_run(provider: Provider) -> dict[str, str] | None:
+    """The run that holds the lock: {"who", "what", "since", "id"}. None if it is our own."""
+    holder = provider.holder()
+    return None if holder is None or holder.id in OWN_RUNS else asdict(holder)
 
 
 def read_swarm(provider: Provider) -> View | Silence:
@@ -20,3 +40,19 @@ def read_swarm(provider: Provider) -> View | Silence:
         with asked_early(provider, control) as early:
             instances = provider.instances() if control else ()
         return observe(provider, control, instances, early=early) if control else Silence()
+
+
+def no_quorum_error(cluster: Cluster, silence: Silence) -> BootstrapError:
+    """The error of a command that needs a manager, if none responds with a quorum."""
+    fix = f"run `bootstrap status {cluster.file}` for the cause and the commands that help"
+    fix = silence.access_fix if silence.is_denied else fix
+    return BootstrapError(silence.summary, where=cluster.name, fix=fix, code="no_quorum")
+
+
+def no_cluster_error(cluster: Cluster) -> BootstrapError:
+    """The error of a command that needs a cluster, before `up` has created it."""
+    what, fix = (
+        "the cluster does not exist yet",
+        f"run `bootstrap up {cluster.file}`{' without --stack' * bool(cluster.only)} to create it",
+    )
+    return BootstrapError(what, where=cluster.name, fix=fix, code="no_cluster")

@@ -3,52 +3,49 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from functools import cache
 from pathlib import Path
 
 from bootstrap import inventory
-from bootstrap.agent.health.homes import LOST
 from bootstrap.agent.health.nodes import describe_unlisted
-from bootstrap.agent.health.stacks import SERVICE_CODES
 from bootstrap.agent.health.status import describe_nodes, unlisted_machines
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.control import Replacement
 from bootstrap.agent.protocol.status import NodeStatus, Status
-from bootstrap.builds.copies import Copies, find_copies
+from bootstrap.core.changes import apply_changes, find_local_images
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.core.doctor.checks import examine
-from bootstrap.core.doctor.joining import with_port_checks
 from bootstrap.core.events import Event
-from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.services import with_service_findings
-from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, find_cause, status_document
+from bootstrap.core.health.status import CauseCache, Survey
 from bootstrap.core.lost_control import refuse_lost_control
 from bootstrap.core.plan.account import find_account_refusals
-from bootstrap.core.plan.apply import apply
-from bootstrap.core.plan.copies import adds_machine, supply_nodes, with_supplies
-from bootstrap.core.plan.engine_versions import outdated_engines
-from bootstrap.core.plan.planning import diff, drift_of, list_ejectable, plan_replacing, plan_up
-from bootstrap.core.plan.releases import describe_commits, without_intended
-from bootstrap.core.plan.stacks import after_hosts
-from bootstrap.core.reads import one_pass, read_swarm
-from bootstrap.core.trail import OWN_RUNS, begin, flush, recorded
-from bootstrap.core.wait.blockers import ELECTION_TIMEOUT, Refusals
+from bootstrap.core.plan.copies import supply_nodes
+from bootstrap.core.plan.planning import diff, list_ejectable, plan_replacing, plan_up
+from bootstrap.core.reads import find_other_run, one_pass, partial_lists, read_swarm
+from bootstrap.core.status_reader import StatusReader
+from bootstrap.core.trail import begin, recorded
+from bootstrap.core.wait.blockers import Refusals
+from bootstrap.core.wait.election import ask_manager
 from bootstrap.core.wait.progress import Clock, SystemClock
-from bootstrap.core.wait.ready import POLL_INTERVAL, WaitSettings, wait_formed, wait_healthy
+from bootstrap.core.wait.ready import (
+    WaitSettings,
+    WantedHosts,
+    wait_formed,
+    wait_healthy,
+    wait_in_service,
+)
 from bootstrap.core.wait.release import Release, wait_released
-from bootstrap.core.wait.repair import EngineRepair, MachineRepair, plan_start
+from bootstrap.core.wait.repair import MachineRepair, prepare_repair
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.model.cluster import Cluster, KeptDisks
 from bootstrap.model.finding import Finding
 from bootstrap.model.resource import Plan
 from bootstrap.providers import open_provider
 from bootstrap.providers.base import (
-    ChoosesZones,
-    HasReserve,
     Instance,
     ListsPartially,
     LockInfo,
@@ -59,8 +56,7 @@ from bootstrap.providers.disks import Disk, HasDataDisks
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.swarm.containers import LastTasks, call_drain, find_present, find_silent, is_incomplete
 from bootstrap.swarm.moves import report_interrupted
-from bootstrap.swarm.settings import outdated_settings
-from bootstrap.swarm.view import Silence, View, asked_early, find_leader, observe
+from bootstrap.swarm.view import Silence, View, find_leader
 
 
 def open_session(
@@ -97,6 +93,13 @@ class Session:
     _symptoms: dict[str, str] = field(default_factory=dict, compare=False, repr=False)  # see WaitSettings
     # Why machines are not in the swarm, cached for a wait.
     _causes: CauseCache = field(default_factory=dict, compare=False, repr=False)
+
+    @property
+    def reader(self) -> StatusReader:
+        """Waits get this instead of the session, so that they never call back."""
+        return StatusReader(
+            self.cluster, self.provider, self.clock.now, self.compares_stacks, self._symptoms, self._causes
+        )
 
     def keep_rollbacks(self) -> Session:
         """The session for a repair, whose plans deploy no release that was rolled back."""
@@ -150,22 +153,12 @@ class Session:
 
     def apply(self, plan: Plan, *, parallel: int = 8) -> Iterator[Event]:
         """Apply the plan. Each step yields events; failures are raised at the end."""
-        if plan:
-            begin(describe_commits(plan))
-        if any(map(adds_machine, plan.changes)) and (copies := self._find_copies()):
-            plan = with_supplies(self.provider, copies, plan)
-        plan = with_port_checks(self.cluster, self.provider, plan)
-        return apply(after_hosts(plan), parallel=parallel, ended=flush)
+        return apply_changes(self.cluster, self.provider, self.say, plan, parallel=parallel)
 
     def copy_images(self, before: Plan | None = None, needed: Collection[str] = ()) -> None:
         """Copy the built images that are in no registry to the nodes that lack them, `before` a plan is applied."""
-        if copies := self._find_copies():
+        if copies := find_local_images(self.cluster, self.provider, self.say):
             supply_nodes(self.provider, copies, before or Plan(self.cluster.name), needed)
-
-    def _find_copies(self) -> Copies | None:
-        """The files of a stack can be unreadable in this checkout, so only the swarm knows whether it has such images."""
-        is_possible = any(stack.compose for stack in self.cluster.stacks) and not self.cluster.outline.on_cloud
-        return find_copies(self.cluster, read_swarm(self.provider), self.say) if is_possible else None
 
     def wait_settings(self, timeout: float) -> WaitSettings:
         """Settings for a wait of at most `timeout` seconds. Within one run, each step of a machine is reported once."""
@@ -201,106 +194,39 @@ class Session:
 
         if release is not None:
             return wait_released(release, self.provider.instances, wait_settings, machine_repair, on_status)
-        return wait_healthy(self.status, self.provider.instances, wait_settings, machine_repair, on_status)
+        return wait_healthy(self.reader, wait_settings, machine_repair, on_status)
+
+    def wait_in_service(self, wanted: WantedHosts, timeout: float) -> Iterator[Event]:
+        """Wait until the wanted machines are nodes in service."""
+        wait_settings = self.wait_settings(timeout)
+        return wait_in_service(self.reader, self.provider.instances, wanted, wait_settings, self.machine_repair)
 
     def status(self) -> Status:
-        """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""
-        return self._survey_for_wait().document
+        """The status document for waits: see StatusReader.status."""
+        return self.reader.status()
 
     def follow_release(self, deployed: Collection[str]) -> Release:
         """The services of the inventory, after this run has `deployed` some of its stacks."""
-        return Release(self.cluster, self._survey_for_release, self.ask, deployed)
-
-    def _survey_for_release(self) -> Survey:
-        """With `--stack`, a problem of a machine or a home counts only through its effect on the services."""
-        survey = self._survey_for_wait()
-        if not (self.cluster.only and isinstance(survey.view, View)):
-            return survey
-        codes = {*SERVICE_CODES, "drift", "unseen"} - {LOST}
-        problems = [problem for problem in survey.document["problems"] if problem["code"] in codes]
-        return survey._replace(document={**survey.document, "problems": problems, "healthy": not problems})
-
-    def _survey_for_wait(self) -> Survey:
-        with one_pass(self.provider), self._partial_lists() as unlisted:
-            return self._survey(unlisted, for_wait=True)
+        return Release(self.reader, self.clock, deployed)
 
     def with_log_notes(self, survey: Survey) -> Survey:
         """The status with the notes about logs. They need a call to each node that does not report."""
-        return self._add_features(survey, When.REQUEST)
+        return self.reader.with_log_notes(survey)
 
     def survey(self, doubted: Collection[str] = ()) -> Survey:
         """The status document (docs/reference/cli.md), with the machines and sizes from which it was made.
 
         The managers with the `doubted` hostnames are asked last.
         """
-        with one_pass(self.provider), self._partial_lists() as unlisted:
-            return self._add_features(self._survey(unlisted, doubted), When.REPORT)
-
-    def _survey(self, unlisted: Collection[str], doubted: Collection[str] = (), *, for_wait: bool = False) -> Survey:
-        control = self.provider.control()
-        with asked_early(self.provider, control) as early:
-            instances = self.provider.instances()
-        running = self.running()  # a run that ends now explains what is seen next
-        lacking = cache(self.provider.lacking)
-        view = observe(self.provider, control, instances, leaving=doubted, early=early) if control else Silence()
-        instances = [*instances, *unlisted_machines(view, instances, unlisted)]
-        drift, sizes = Plan(self.cluster.name), self.provider.sizes()
-        outdated = [*self.provider.outdated(), *outdated_engines(self.cluster, view, instances)]
-        if isinstance(view, View):
-            outdated += outdated_settings(self.cluster, view, instances)
-            drift = drift_of(self.cluster, view) if self.compares_stacks else drift
-            drift = without_intended(drift, self.cluster, view) if for_wait else drift
-        document = status_document(
-            self.placed,
-            instances=instances,
-            sizes=sizes,
-            control=control,
-            view=view,
-            outdated=outdated,
-            drift=drift,
-            lacking=lacking,
-            reserve=self._reserve(),
-            unlisted=unlisted,
-            running=running,
-            symptoms=self._symptoms,
-        )
-        survey = Survey(document, instances, sizes, view, control, unlisted, lacking)
-        survey = self._add_features(survey, When.ALWAYS, for_wait=for_wait)
-        problems = add_causes(survey.facts(self.cluster), self._cause, self.clock.now(), self._causes)
-        return survey._replace(document={**survey.document, "problems": problems})
-
-    def _add_features(self, survey: Survey, when: When, *, for_wait: bool = False) -> Survey:
-        facts = replace(survey.facts(self.cluster), for_wait=for_wait)
-        return survey._replace(document=add_features(facts, self.provider, when))
-
-    def _reserve(self) -> Mapping[str, Mapping[str, int]]:
-        """The machines in reserve, see HasReserve. The provider is only asked if the inventory wants some."""
-        wanted = any(pool.warm for pool in self.cluster.pools)
-        return self.provider.reserve() if wanted and isinstance(self.provider, HasReserve) else {}
-
-    def _cause(self, machine: Instance) -> Cause | None:
-        up = f"bootstrap up {self.cluster.file}" if self.cluster.by_hosts else ""
-        return find_cause(Agent(self.provider.runner(machine), machine.hostname), up)
-
-    @property
-    def placed(self) -> Cluster:
-        """The cluster with its zones. If the inventory names none, the provider determines them."""
-        return self.provider.placed() if isinstance(self.provider, ChoosesZones) else self.cluster
+        return self.reader.survey(doubted)
 
     def running(self) -> dict[str, str] | None:
         """The run that holds the lock: {"who", "what", "since", "id"}. None if it is our own."""
-        holder = self.provider.holder()
-        return None if holder is None or holder.id in OWN_RUNS else asdict(holder)
+        return find_other_run(self.provider)
 
     def ask(self) -> View:
         """The swarm's state from a manager. Waits for an election; BootstrapError without a quorum or a cluster."""
-        until = self.clock.now() + ELECTION_TIMEOUT
-        while isinstance(view := read_swarm(self.provider), Silence) and view.electing and self.clock.now() < until:
-            self.clock.sleep(POLL_INTERVAL)
-        if isinstance(view, View):
-            return view
-        refuse_lost_control(self.cluster, self.provider)
-        raise no_cluster_error(self.cluster) if self.provider.control() is None else no_quorum_error(self.cluster, view)
+        return ask_manager(self.cluster, self.provider, self.clock)
 
     def ask_leader(self) -> Agent:
         """The leader's agent, in this version. Waits for an election; BootstrapError if the quorum is lost."""
@@ -353,7 +279,7 @@ class Session:
         """
         if not isinstance(self.provider, ListsPartially):
             return self.provider.instances(), ()
-        with one_pass(self.provider), self._partial_lists() as unlisted:
+        with one_pass(self.provider), partial_lists(self.provider) as unlisted:
             listed = self.provider.instances()
             if not unlisted:
                 return listed, ()
@@ -396,25 +322,4 @@ class Session:
 
     @property
     def machine_repair(self) -> MachineRepair:
-        repair = EngineRepair(self.cluster, self.provider, self.clock)
-        return MachineRepair(self.clock, lambda names: plan_start(self.provider, names), self.apply, repair)
-
-    def _partial_lists(self) -> AbstractContextManager[Collection[str]]:
-        """Read what the provider can list. Yields the zones that are missing."""
-        return self.provider.partial_lists() if isinstance(self.provider, ListsPartially) else nullcontext(())
-
-
-def no_quorum_error(cluster: Cluster, silence: Silence) -> BootstrapError:
-    """The error of a command that needs a manager, if none responds with a quorum."""
-    fix = f"run `bootstrap status {cluster.file}` for the cause and the commands that help"
-    fix = silence.access_fix if silence.is_denied else fix
-    return BootstrapError(silence.summary, where=cluster.name, fix=fix, code="no_quorum")
-
-
-def no_cluster_error(cluster: Cluster) -> BootstrapError:
-    """The error of a command that needs a cluster, before `up` has created it."""
-    what, fix = (
-        "the cluster does not exist yet",
-        f"run `bootstrap up {cluster.file}`{' without --stack' * bool(cluster.only)} to create it",
-    )
-    return BootstrapError(what, where=cluster.name, fix=fix, code="no_cluster")
+        return prepare_repair(self.cluster, self.provider, self.clock, self.say)

@@ -13,7 +13,6 @@ from bootstrap import checkpoint
 from bootstrap.core.session import Session
 from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.core.wait.progress import BOOT_GRACE
-from bootstrap.core.wait.ready import wait_in_service
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Size
 from bootstrap.providers.base import Fault
@@ -32,9 +31,7 @@ def service(one: Session, seconds: float, happens: Callable[[float], None]) -> B
             happens(one.clock.now())
 
     checkpoint.watch(poll)
-    wait = wait_in_service(
-        one.status, one.provider.instances, lambda _: ["prod-web-1"], one.wait_settings(seconds), one.machine_repair
-    )
+    wait = one.wait_in_service(lambda _: ["prod-web-1"], seconds)
     try:
         list(wait)
     except BootstrapError as error:

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -416,6 +417,10 @@ def test_machines_of_a_cloud_first_get_their_time_to_boot_or_to_drain(machine, u
     assert healthy_timeout(on_aws(cluster()), document) == seconds
 
 
+def reading(session, answers):
+    return SimpleNamespace(provider=session.provider, status=lambda: answers.pop(0))
+
+
 def test_a_task_that_runs_for_a_moment_between_failures_does_not_end_the_wait() -> None:
     one, _ = formed()
     healthy = one.status()
@@ -423,7 +428,7 @@ def test_a_task_that_runs_for_a_moment_between_failures_does_not_end_the_wait() 
     failing = {**healthy, "healthy": False, "problems": [problem]}
     answers = [failing, healthy, failing, *[healthy] * 20]
 
-    list(wait_healthy(lambda: answers.pop(0), one.provider.instances, one.wait_settings(60), None, lambda _: None))
+    list(wait_healthy(reading(one, answers), one.wait_settings(60), None, lambda _: None))
 
     assert one.clock.now() == 2 + RECOVERY_TIME
 
@@ -437,4 +442,4 @@ def test_a_new_task_that_runs_for_two_seconds_is_never_healthy_even_at_the_timeo
     answers = (([started] * 2 + [failed] * 5) * 10)[phase:]
 
     with pytest.raises(BootstrapError, match="exit 3"):
-        list(wait_healthy(lambda: answers.pop(0), one.provider.instances, one.wait_settings(40), None, lambda _: None))
+        list(wait_healthy(reading(one, answers), one.wait_settings(40), None, lambda _: None))

@@ -16,7 +16,8 @@ from bootstrap.cli.options import command_after_dashes, file_argument, option, v
 from bootstrap.cli.run import Run
 from bootstrap.cli.signals import Signals
 from bootstrap.core.lookup import find_pool
-from bootstrap.core.session import Session, no_cluster_error
+from bootstrap.core.reads import no_cluster_error
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance
 from bootstrap.remote.runner import Result, Runner, Stoppable, run_for_user

@@ -176,7 +176,7 @@ def _add_managers(session: Session, loss: Loss, parallel: int) -> Iterator[Event
     managers = session.cluster.managers
     wait_settings = session.wait_settings(float(managers.timeouts.boot + managers.timeouts.healthy))
     machines = partial(_unmark_successors, session)
-    yield from wait_in_service(session.status, machines, wanted, wait_settings, session.machine_repair)
+    yield from wait_in_service(session.reader, machines, wanted, wait_settings, session.machine_repair)
     for name in sorted(out):
         yield Note(
             f"{name}: it does not respond; replace it in {session.cluster.file}, then run `bootstrap up {session.cluster.file}`"

@@ -22,7 +22,8 @@ from bootstrap.core.operations.remove import Member
 from bootstrap.core.operations.replace import refuse_pair, replace_workers
 from bootstrap.core.operations.replace import replace as replace_member
 from bootstrap.core.plan.engine_versions import Engine, refuse_upgrade
-from bootstrap.core.session import Session, no_cluster_error
+from bootstrap.core.reads import no_cluster_error
+from bootstrap.core.session import Session
 from bootstrap.core.trail import noted
 from bootstrap.core.wait.ready import healthy_timeout
 from bootstrap.errors import BootstrapError

@@ -19,7 +19,7 @@ from bootstrap.core.operations.remove import Member, apply_single, plan_for, req
 from bootstrap.core.operations.tasks import wait_for_tasks
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import WantedHosts, grouped, wait_in_service
+from bootstrap.core.wait.ready import WantedHosts, grouped
 from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.model.cluster import Cluster
@@ -315,6 +315,5 @@ def _plan_pool(session: Session, pool: str) -> Plan:
 
 def wait_for_machines(session: Session, wanted: WantedHosts) -> Iterator[Event]:
     limit = float(max(pool.timeouts.boot + pool.timeouts.healthy for pool in session.cluster.groups))
-    wait_settings, machine_repair = session.wait_settings(limit), session.machine_repair
-    yield from wait_in_service(session.status, session.provider.instances, wanted, wait_settings, machine_repair)
+    yield from session.wait_in_service(wanted, limit)
     session.copy_images()  # to machines that an interrupted run has created

@@ -10,7 +10,7 @@ from bootstrap.agent.protocol.answers import SpreadService
 from bootstrap.agent.protocol.requests import Spread
 from bootstrap.core.events import Event, Note
 from bootstrap.core.session import Session
-from bootstrap.core.wait.ready import grouped, wait_in_service
+from bootstrap.core.wait.ready import grouped
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Action, Plan
 from bootstrap.providers.base import Instance
@@ -46,9 +46,7 @@ def wait_for_pools(session: Session, limit: float = FIRST_BOOT_TIMEOUT) -> Itera
 
     limit = min(limit, max(pool.timeouts.boot for pool in session.cluster.groups))
     with suppress(BootstrapError):  # the wait for a healthy cluster reports the cause
-        yield from wait_in_service(
-            session.status, session.provider.instances, wanted, session.wait_settings(limit), session.machine_repair
-        )
+        yield from session.wait_in_service(wanted, limit)
 
 
 def wait_for_tasks(session: Session) -> Iterator[Event]:

@@ -27,7 +27,6 @@ from bootstrap.core.wait.ready import (
     healthy_timeout,
     is_proven,
     is_settled,
-    wait_in_service,
 )
 from bootstrap.core.wait.release import Release
 from bootstrap.errors import BootstrapError
@@ -155,9 +154,7 @@ def _wait_for_pool(session: Session, console: Console, looks: list[Status], scal
         session.ask()
         looks.append(session.status())
     awaited = scaled.awaited(looks[-1]["nodes"], lambda: session.provider.sizes()[scaled.name])
-    console.progress.follow(
-        wait_in_service(session.status, session.provider.instances, awaited, wait_settings, session.machine_repair)
-    )
+    console.progress.follow(session.wait_in_service(awaited, wait_settings.timeout))
     while (
         _count(looks[-1], scaled.name) > session.provider.sizes()[scaled.name]  # waiting tasks can let it grow again
         and not resume_upkeep(looks[-1])

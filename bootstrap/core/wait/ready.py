@@ -19,6 +19,7 @@ from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Waiting
 from bootstrap.core.health.background import STARTING
+from bootstrap.core.status_reader import StatusReader
 from bootstrap.core.wait.blockers import (
     AccessWatch,
     Refusals,
@@ -112,8 +113,7 @@ def wait_formed(
 
 
 def wait_healthy(
-    status: Callable[[], Status],
-    instances: Callable[[], Sequence[Instance]],
+    reader: StatusReader,
     wait_settings: WaitSettings,
     machine_repair: MachineRepair | None,
     seen: Callable[[Status], None],
@@ -124,7 +124,7 @@ def wait_healthy(
     """
     progress, failed_at = wait_settings.start(), -math.inf
     while True:
-        machines, document = yield from look_once(status, instances, progress, seen)
+        machines, document = yield from look_once(reader.status, reader.provider.instances, progress, seen)
         if any(problem["code"] == "stack_failing" for problem in document["problems"]):
             failed_at = progress.waited
         if (is_settled(document) and progress.waited - failed_at >= RECOVERY_TIME) or (
@@ -300,7 +300,7 @@ def grouped(pool: str, count: int, besides: Collection[str]) -> WantedHosts:
 
 
 def wait_in_service(
-    status: Callable[[], Status],
+    reader: StatusReader,
     instances: Callable[[], Sequence[Instance]],
     wanted: WantedHosts,
     wait_settings: WaitSettings,
@@ -317,7 +317,7 @@ def wait_in_service(
         listed = instances()
         names = wanted(listed)
         machines = {machine.hostname: machine for machine in listed if machine.hostname in names}
-        document = status()
+        document = reader.status()
         nodes = {node["instance"]: node for node in document["nodes"] if responds(node)}
         in_service = {name for name, machine in machines.items() if serves(machine, nodes.get(machine.id))}
         yield from progress.advance(

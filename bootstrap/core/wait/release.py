@@ -9,6 +9,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 
 from bootstrap.agent.health import Note, Problem, parse_time
 from bootstrap.agent.health.advice import advise
@@ -32,6 +33,9 @@ from bootstrap.core.health import InventoryFacts
 from bootstrap.core.health.failed_tasks import MAX_SERVICES, describe_task, read_failed_tasks
 from bootstrap.core.health.services import ask_workload
 from bootstrap.core.health.status import Survey
+from bootstrap.core.status_reader import StatusReader
+from bootstrap.core.wait.election import ask_manager
+from bootstrap.core.wait.progress import Clock
 from bootstrap.core.wait.ready import (
     RECOVERY_TIME,
     WaitSettings,
@@ -43,7 +47,6 @@ from bootstrap.core.wait.ready import (
 )
 from bootstrap.core.wait.repair import MachineRepair
 from bootstrap.errors import BootstrapError
-from bootstrap.model.cluster import Cluster
 from bootstrap.model.https import STACK
 from bootstrap.providers.base import Instance
 from bootstrap.swarm.moves import has_services
@@ -81,10 +84,11 @@ def wait_released(
 class Release:
     """Follows the services of the inventory during one run, which has `deployed` some of its stacks."""
 
-    def __init__(
-        self, cluster: Cluster, survey: Callable[[], Survey], ask: Callable[[], View], deployed: Collection[str]
-    ) -> None:
-        self._cluster, self._survey, self._ask, self._deployed = cluster, survey, ask, deployed
+    def __init__(self, reader: StatusReader, clock: Clock, deployed: Collection[str]) -> None:
+        self._cluster = reader.cluster
+        self._reader = reader
+        self._ask = partial(ask_manager, reader.cluster, reader.provider, clock)
+        self._deployed = deployed
         self._services: dict[str, ServiceSummary] = {}  # this and the next five are of the last look
         self._problems: dict[str, Problem] = {}
         self._busy: list[ServiceSummary] = []  # those with an update or a job that the run waits for
@@ -98,7 +102,7 @@ class Release:
 
     def look(self) -> Status:
         """The status for waits, with the problems and notes of the inventory's services."""
-        survey = self._survey()
+        survey = self._reader.survey_for_release()
         facts, document = survey.facts(self._cluster), survey.document
         try:
             services, problems = self._read_services(survey), []

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Any
 
 from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol.control import NO_CONTROL
+from bootstrap.core.changes import apply_changes
 from bootstrap.core.events import Event, Note
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.wait.progress import BOOT_GRACE, SHORT_GRACE, Clock
@@ -62,6 +64,12 @@ class MachineRepair:
             if isinstance(error, InterruptedRun) or isinstance(error.__cause__, InterruptedRun):
                 raise
             yield Note(f"cannot start the machines that stopped: {error}")
+
+
+def prepare_repair(cluster: Cluster, provider: Provider, clock: Clock, say: Callable[[str], None]) -> MachineRepair:
+    """The repair of this cluster's machines, for one wait."""
+    apply = partial(apply_changes, cluster, provider, say)
+    return MachineRepair(clock, partial(plan_start, provider), apply, EngineRepair(cluster, provider, clock))
 
 
 def plan_start(provider: Provider, names: Collection[str]) -> Plan:

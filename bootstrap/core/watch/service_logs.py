@@ -15,7 +15,8 @@ from bootstrap.agent.health import shorten_list
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import LogPage
 from bootstrap.agent.protocol.requests import LogQuery
-from bootstrap.core.session import Session, no_cluster_error
+from bootstrap.core.reads import no_cluster_error
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.logs import Line, Query, format_time
 from bootstrap.providers.base import Instance

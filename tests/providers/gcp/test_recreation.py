@@ -15,6 +15,7 @@ from bootstrap.core.operations import recovery
 from bootstrap.core.operations.lost_quorum import FormerMember, Loss
 from bootstrap.core.plan.planning import diff
 from bootstrap.core.session import Session
+from bootstrap.core.status_reader import StatusReader
 from bootstrap.core.wait import ready
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
@@ -194,13 +195,13 @@ def test_recover_gets_a_successor_for_a_manager_that_was_given_up(
     serial = prod.gcp.instances.serials[path_of(old)]
     loss = Loss([FormerMember(old.hostname, "n1", old, {}, "it is given up", given_up=True)], {})
 
-    def status(_: Session) -> dict[str, Any]:
+    def status(_: object) -> dict[str, Any]:
         running = [one for one in provider.instances() if one.state == "running"]
         if prod.gcp.instances.serials.get(path_of(old)) == serial:
             assert old.hostname not in {one.hostname for one in running}
         return {"nodes": [node(one) for one in running], "problems": [], "notes": []}
 
-    monkeypatch.setattr(Session, "status", status)
+    monkeypatch.setattr(StatusReader, "status", status)
     monkeypatch.setattr(Session, "nodes", lambda _: status(session)["nodes"])
     monkeypatch.setattr(Session, "plan_up", lambda _: Plan(PROD.name, ()))
     monkeypatch.setattr(type(provider), "_is_recovering", lambda _: True)
@@ -225,14 +226,14 @@ def test_a_resumed_recover_replaces_a_manager_that_was_only_marked(
     session = Session(PROD, provider, SimpleNamespace(now=clock.time, sleep=clock.sleep), say=lambda _: None)
     old = next(one for one in provider.instances() if one.pool == "managers")
 
-    def status(_: Session) -> dict[str, Any]:
+    def status(_: object) -> dict[str, Any]:
         return {
             "nodes": [node(one) for one in provider.instances() if one.state == "running"],
             "problems": [],
             "notes": [],
         }
 
-    monkeypatch.setattr(Session, "status", status)
+    monkeypatch.setattr(StatusReader, "status", status)
     monkeypatch.setattr(Session, "plan_up", lambda _: diff(PROD.name, provider.desired(), provider.existing()))
     monkeypatch.setattr(Session, "nodes", lambda _: status(session)["nodes"])
     monkeypatch.setattr(ready, "POLL_INTERVAL", 60.0)

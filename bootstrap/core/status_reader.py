@@ -1,0 +1,116 @@
+"""Read the status of a cluster from its provider and a manager, for commands and for each round of a wait."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import cache
+
+from bootstrap.agent.health.homes import LOST
+from bootstrap.agent.health.stacks import SERVICE_CODES
+from bootstrap.agent.health.status import unlisted_machines
+from bootstrap.agent.protocol.status import Status
+from bootstrap.core.health.features import When, add_features
+from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, find_cause, status_document
+from bootstrap.core.plan.engine_versions import outdated_engines
+from bootstrap.core.plan.planning import drift_of
+from bootstrap.core.plan.releases import without_intended
+from bootstrap.core.reads import find_other_run, one_pass, partial_lists
+from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Plan
+from bootstrap.providers.base import (
+    ChoosesZones,
+    HasReserve,
+    Instance,
+    Provider,
+)
+from bootstrap.remote.agent import Agent
+from bootstrap.swarm.settings import outdated_settings
+from bootstrap.swarm.view import Silence, View, asked_early, observe
+
+
+@dataclass(frozen=True)
+class StatusReader:
+    """Each call reads the present state. All readers of one run share `symptoms` and `causes`."""
+
+    cluster: Cluster
+    provider: Provider
+    now: Callable[[], float]  # monotonic seconds
+    compares_stacks: bool  # whether stacks and networks that differ from the inventory are problems
+    symptoms: dict[str, str]  # see WaitSettings
+    causes: CauseCache  # why machines are not in the swarm
+
+    def survey(self, doubted: Collection[str] = ()) -> Survey:
+        """The whole status, for people. The managers with the `doubted` hostnames are asked last."""
+        with one_pass(self.provider), partial_lists(self.provider) as unlisted:
+            return self._add_features(self._survey(unlisted, doubted), When.REPORT)
+
+    def with_log_notes(self, survey: Survey) -> Survey:
+        return self._add_features(survey, When.REQUEST)
+
+    def status(self) -> Status:
+        """The status document for waits. It lacks failed snapshots and scaling, which must not block `up` or `roll`."""
+        return self._survey_for_wait().document
+
+    def survey_for_release(self) -> Survey:
+        """With `--stack`, a problem of a machine or a home counts only through its effect on the services."""
+        survey = self._survey_for_wait()
+        if not (self.cluster.only and isinstance(survey.view, View)):
+            return survey
+        codes = {*SERVICE_CODES, "drift", "unseen"} - {LOST}
+        problems = [problem for problem in survey.document["problems"] if problem["code"] in codes]
+        return survey._replace(document={**survey.document, "problems": problems, "healthy": not problems})
+
+    def _survey_for_wait(self) -> Survey:
+        with one_pass(self.provider), partial_lists(self.provider) as unlisted:
+            return self._survey(unlisted, for_wait=True)
+
+    def _survey(self, unlisted: Collection[str], doubted: Collection[str] = (), *, for_wait: bool = False) -> Survey:
+        control = self.provider.control()
+        with asked_early(self.provider, control) as early:
+            instances = self.provider.instances()
+        running = find_other_run(self.provider)  # a run that ends now explains what is seen next
+        lacking = cache(self.provider.lacking)
+        view = observe(self.provider, control, instances, leaving=doubted, early=early) if control else Silence()
+        instances = [*instances, *unlisted_machines(view, instances, unlisted)]
+        drift, sizes = Plan(self.cluster.name), self.provider.sizes()
+        outdated = [*self.provider.outdated(), *outdated_engines(self.cluster, view, instances)]
+        if isinstance(view, View):
+            outdated += outdated_settings(self.cluster, view, instances)
+            drift = drift_of(self.cluster, view) if self.compares_stacks else drift
+            drift = without_intended(drift, self.cluster, view) if for_wait else drift
+        document = status_document(
+            self._place(),
+            instances=instances,
+            sizes=sizes,
+            control=control,
+            view=view,
+            outdated=outdated,
+            drift=drift,
+            lacking=lacking,
+            reserve=self._reserve(),
+            unlisted=unlisted,
+            running=running,
+            symptoms=self.symptoms,
+        )
+        survey = Survey(document, instances, sizes, view, control, unlisted, lacking)
+        survey = self._add_features(survey, When.ALWAYS, for_wait=for_wait)
+        problems = add_causes(survey.facts(self.cluster), self._cause, self.now(), self.causes)
+        return survey._replace(document={**survey.document, "problems": problems})
+
+    def _add_features(self, survey: Survey, when: When, *, for_wait: bool = False) -> Survey:
+        facts = replace(survey.facts(self.cluster), for_wait=for_wait)
+        return survey._replace(document=add_features(facts, self.provider, when))
+
+    def _reserve(self) -> Mapping[str, Mapping[str, int]]:
+        """The machines in reserve, see HasReserve. The provider is only asked if the inventory wants some."""
+        wanted = any(pool.warm for pool in self.cluster.pools)
+        return self.provider.reserve() if wanted and isinstance(self.provider, HasReserve) else {}
+
+    def _cause(self, machine: Instance) -> Cause | None:
+        up = f"bootstrap up {self.cluster.file}" if self.cluster.by_hosts else ""
+        return find_cause(Agent(self.provider.runner(machine), machine.hostname), up)
+
+    def _place(self) -> Cluster:
+        """The cluster with its zones. If the inventory names none, the provider determines them."""
+        return self.provider.placed() if isinstance(self.provider, ChoosesZones) else self.cluster
