@@ -24,7 +24,7 @@ def find_callbacks(events):
     found = set()
 
     def on_call(frame, event, _):
-        if frame.f_code.co_qualname.startswith("Session.") and "<locals>" not in frame.f_code.co_qualname:
+        if frame.f_code.co_qualname.startswith("Session.") and "<" not in frame.f_code.co_qualname:
             callers = (caller.f_globals["__name__"] for caller, _ in walk_stack(frame))
             if any(name.startswith("bootstrap.core.wait.") for name in callers):
                 found.add(frame.f_code.co_qualname)
