@@ -1,17 +1,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
 
+from bootstrap import checkpoint
 from bootstrap.cli import docker_context
 from bootstrap.cli.root import root
 from bootstrap.cli.run import Run
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 INVENTORY = """\
 # our cluster
@@ -35,9 +36,12 @@ def _own_home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def world() -> World:
-    """An empty world."""
-    return World()
+def world() -> Iterator[World]:
+    """An empty world. Its log also has the checkpoint of each round of a wait, such as `wait.health`."""
+    world = World()
+    checkpoint.watch(lambda name: world.touch(name) if name.startswith("wait.") else None)
+    yield world
+    checkpoint.watch(None)
 
 
 @pytest.fixture
@@ -64,7 +68,18 @@ def running(world: World, invoke: Invoke, file: Path) -> World:
     """The cluster of `file`, up and healthy; the log is empty."""
     assert invoke("up", file, "--yes").exit_code == 0
     world.log.clear()
+    world.trail.clear()
+    world.calls.clear()
     return world
+
+
+def add_network(file: Path) -> None:
+    file.write_text(file.read_text() + "networks: {edge: {}}\n")
+
+
+def list_steps(world: World) -> list[str]:
+    """The log without reads and waits."""
+    return [line for line in world.log if line != "look" and not line.startswith("wait.")]
 
 
 def document(result: Result) -> Any:

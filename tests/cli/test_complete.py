@@ -12,9 +12,10 @@ from click.shell_completion import ShellComplete
 
 from bootstrap.cli.root import execute, root
 from bootstrap.cli.run import Run
+from bootstrap.core.session import Session
 from tests.cli.conftest import Invoke
-from tests.cli.fake_session import FakeSession, World
 from tests.cli.test_root import Terminal
+from tests.cli.world import World
 
 
 def completions(world: World, words: list[str], begun: str) -> list[str]:
@@ -73,7 +74,7 @@ echo "${{COMPREPLY[@]}}"
 def test_completion_asks_no_questions(running: World, file: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
     """Stdin is the terminal in which the user presses Tab, and the provider `ssh` asks there for the sudo password."""
 
-    def open_session(path: Path, **settings: Any) -> FakeSession:
+    def open_session(path: Path, **settings: Any) -> Session:
         assert not sys.stdin.isatty()
         return running.open(path, **settings)
 

@@ -6,11 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import LockInfo
-from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import FakeSession, World
+from tests.cli.conftest import Invoke, document, list_steps
+from tests.cli.world import World
 
+INVALID = "version: 1\ncluster: prod\nprovider: local\nmanagers: {count: 3}\nprotekt: true\nnetwrks: {}\n"
 VERBS = [["plan"], ["up", "--yes"], ["status"], ["render"], ["down", "--yes"]]
 
 
@@ -20,13 +22,13 @@ def test_all_problems_of_an_invalid_inventory_are_printed(
 ) -> None:
     """Each problem has a line with its position. The exit code is 2, and nothing is contacted."""
     path = tmp_path / "bad.yml"
-    path.write_text("cluster: prod\nmanger: {}\n", encoding="utf-8")
+    path.write_text(INVALID, encoding="utf-8")
     result = invoke(*verb, path)
 
     assert result.exit_code == 2
-    assert result.stderr.splitlines() == [
-        f"{path}:3:1: error[E021]: manger: unknown key 'manger'; correct it",
-        f"{path}:3:1: error[E030]: managers: there are no managers; correct it",
+    assert [line.split(": ")[:3] for line in result.stderr.splitlines()] == [
+        [f"{path}:5:1", "error[E021]", "protekt"],
+        [f"{path}:6:1", "error[E021]", "netwrks"],
     ]
     assert result.stdout == ""
     assert world.log == []
@@ -34,38 +36,35 @@ def test_all_problems_of_an_invalid_inventory_are_printed(
 
 def test_json_of_an_invalid_inventory_has_its_problems(invoke: Invoke, tmp_path: Path) -> None:
     path = tmp_path / "bad.yml"
-    path.write_text("cluster: prod\nmanger: {}\n", encoding="utf-8")
+    path.write_text(INVALID, encoding="utf-8")
     found = document(invoke("status", path, "-o", "json"))
 
     assert set(found["error"]) == {"code", "what", "where", "fix"}
     assert found["error"]["code"] == "E021"
-    assert [one["code"] for one in found["problems"]] == ["E021", "E030"]
+    assert [one["code"] for one in found["problems"]] == ["E021", "E021"]
     assert set(found["problems"][0]) == {"file", "line", "col", "code", "severity", "where", "what", "hint"}
 
 
 @pytest.mark.parametrize("verb", [["up", "--yes"], ["down", "--yes"], ["scale", "web=2"]])
 def test_a_held_lock_gives_exit_code_4(invoke: Invoke, running: World, file: Path, verb: list[str]) -> None:
     """The message says who holds the lock, what for and since when, with its ID."""
-    running.held_by = LockInfo("ann@laptop", "up", "2026-01-01T10:00:00Z", "abc123")
+    running.lock = LockInfo("ann@laptop", "up", "2026-01-01T10:00:00Z", "abc123")
     result = invoke(verb[0], file, *verb[1:], "-o", "json", "--lock-timeout", "90s")
 
     assert result.exit_code == 4
     for word in ("ann@laptop", "up", "2026-01-01T10:00:00Z", "abc123"):
         assert word in document(result)["error"]["what"]
         assert word in result.stderr
-    assert running.log == [f"lock {verb[0]} 90"]
+    assert list_steps(running) == [f"lock {verb[0]} 0", f"lock {verb[0]} 90"]
 
 
 @pytest.mark.parametrize("verb", [["plan"], ["up", "--yes"], ["status"], ["down", "--yes"], ["exec", "--", "true"]])
-def test_a_provider_that_is_not_implemented_gives_exit_code_1(
-    invoke: Invoke, world: World, file: Path, verb: list[str]
-) -> None:
-    world.built = False
-    file.write_text(file.read_text().replace("local", "aws") + "aws: {region: eu-central-1}\n")
+def test_an_error_of_the_provider_gives_exit_code_1(invoke: Invoke, world: World, file: Path, verb: list[str]) -> None:
+    world.fails = frozenset({"look"})
     result = invoke(verb[0], file, *verb[1:])
 
     assert result.exit_code == 1
-    assert "provider 'aws' is not built yet in this version" in result.stderr
+    assert "the cloud said no" in result.stderr
 
 
 def test_failures_of_parallel_steps_are_all_printed(invoke: Invoke, world: World, file: Path) -> None:
@@ -96,7 +95,6 @@ def test_log_format_json_prints_one_object_per_line(invoke: Invoke, world: World
 
 def test_a_token_in_an_error_message_is_redacted(invoke: Invoke, world: World, file: Path) -> None:
     token = "SWMTKN-1-0123456789abcdefghijklmnop-0123456789"
-    world.problem = token
 
     def leak(*_: object, **__: object) -> None:
         raise RuntimeError(f"bad token {token}")
@@ -140,7 +138,7 @@ def test_commands_in_hints_name_the_inventory(
     def refuse(_: object) -> None:
         raise BootstrapError("refused", fix=hint)
 
-    monkeypatch.setattr(FakeSession, "status", refuse)
+    monkeypatch.setattr(Session, "survey", refuse)
 
     assert f"hint: {printed.format(file=file)}\n" in invoke("status", file).stderr
     assert document(invoke("status", file, "-o", "json"))["error"]["fix"] == printed.format(file=file)

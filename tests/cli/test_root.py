@@ -16,7 +16,7 @@ from bootstrap.cli.options import Global, Option
 from bootstrap.cli.root import COMMANDS, GROUPS, execute, root
 from bootstrap.cli.run import Run
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 ROOT = Path(__file__).parents[2]
 SDKS = ("boto3", "botocore", "google", "paramiko", "fabric")

@@ -15,10 +15,11 @@ import pytest
 
 from bootstrap.cli.show.progress import Stream
 from bootstrap.cli.signals import Signals
+from bootstrap.core.session import Session
 from bootstrap.model.cluster import Size
 from bootstrap.remote.runner import Result
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import FakeRunner, FakeSession, World, load
+from tests.cli.world import Provider, Runner, World
 from tests.core.formed import formed
 
 
@@ -26,7 +27,7 @@ from tests.core.formed import formed
 class Unstoppable:
     """A runner that has no `stop`."""
 
-    inner: FakeRunner
+    inner: Runner
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
         return self.inner.run(argv, stdin=stdin, timeout=timeout)
@@ -80,7 +81,7 @@ def test_an_interrupted_up_completes_running_steps_and_starts_no_others(
 
 def test_an_interrupted_wait_releases_the_lock(invoke: Invoke, world: World, file: Path) -> None:
     """Ctrl-C during a wait gives exit code 130, releases the lock, and prints a JSON error if wanted."""
-    world.on["wait formed 900"] = lambda: interrupt(signal.SIGINT)
+    world.on["wait.quorum"] = lambda: interrupt(signal.SIGINT)
     result = invoke("up", file, "--yes", "-o", "json")
 
     assert result.exit_code == 130
@@ -135,8 +136,7 @@ def test_the_suggested_command_has_the_options_of_the_interrupted_one(
         raise KeyboardInterrupt
 
     for name in ("locked", "lock", "managers_only", "ask_leader"):
-        monkeypatch.setattr(FakeSession, name, stop, raising=False)
-    monkeypatch.setattr(World, "open", lambda self, path, foreign="", **how: FakeSession(self, load(path), print))
+        monkeypatch.setattr(Session, name, stop)
     consent = ["--confirm", "prod"] if verb in {"down", "recover"} else ["--yes"]
 
     result = invoke(verb, *shlex.split(options), file, *consent)
@@ -151,15 +151,15 @@ def test_an_interruption_does_not_wait_for_a_machine_that_hangs(
     """Its answer can take minutes."""
     released, answered = threading.Event(), list[str]()
 
-    def hang(runner: FakeRunner, *_: object, **__: object) -> Result:
-        if runner.hostname == "prod-managers-1" and not (answered or released.is_set()):
+    def hang(runner: Runner, *_: object, **__: object) -> Result:
+        if runner.hostname == "prod-managers-a-1" and not (answered or released.is_set()):
             interrupt(signal.SIGINT)
         released.wait(10)
         answered.append(runner.hostname)
         return Result(0)
 
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(FakeRunner, "run", hang)
+    monkeypatch.setattr(Runner, "run", hang)
     result = invoke(*argv, file)
 
     assert (result.exit_code, answered) == (130, [])
@@ -237,9 +237,7 @@ def test_an_interrupted_exec_stops_running_commands(
 
     running.on["run prod-dmz-1 ['sleep', '600']"] = hang
     if not stoppable:
-        monkeypatch.setattr(
-            FakeSession, "runner", lambda _, instance: Unstoppable(FakeRunner(running, instance.hostname))
-        )
+        monkeypatch.setattr(Provider, "runner", lambda _, instance: Unstoppable(Runner(running, instance.hostname)))
     result = invoke("exec", file, "-o", "json", "--parallel", "1", "--", "sleep", "600")
     log = list(running.log)
     gate.set()

@@ -18,7 +18,7 @@ from bootstrap.cli.run import Run
 from bootstrap.inventory.https.snippets import find_snippets
 from bootstrap.inventory.schema.site_names import normalize_name
 from bootstrap.model.https import Backend
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 LOCAL = "provider: local\nmanagers: {count: 3}\npools: {edge: {count: 2}}"
 AWS = "provider: aws\naws: {region: eu-central-1}\nmanagers: {count: 3}\npools: {edge: {count: 2, public: true}}"

@@ -11,7 +11,7 @@ from bootstrap.cli.commands import context
 from bootstrap.cli.docker_context import Contexts, context_name
 from tests.cli.conftest import Invoke, document
 from tests.cli.fake_docker import FakeDocker
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
 @pytest.fixture
@@ -31,8 +31,8 @@ def test_context_connects_to_the_leader(invoke: Invoke, running: World, file: Pa
 
     assert result.exit_code == 0, result.stderr
     found = document(result)
-    assert (found["context"], found["host"], found["leader"]) == ("prod", "ssh://root@prod-managers-1", True)
-    assert docker.contexts["/config"]["prod"][1] == "ssh://root@prod-managers-1"
+    assert (found["context"], found["host"], found["leader"]) == ("prod", "ssh://root@prod-managers-a-1", True)
+    assert docker.contexts["/config"]["prod"][1] == "ssh://root@prod-managers-a-1"
     assert "docker --context prod node ls" in invoke("context", file).stdout
 
 
@@ -47,7 +47,7 @@ def test_a_login_name_with_special_characters_is_quoted(
         lambda *given: {name: replace(target, user="CORP\\jane@x") for name, target in found(*given).items()},
     )
 
-    assert document(invoke("context", file, "-o", "json"))["host"] == "ssh://CORP%5Cjane%40x@prod-managers-1"
+    assert document(invoke("context", file, "-o", "json"))["host"] == "ssh://CORP%5Cjane%40x@prod-managers-a-1"
 
 
 def test_a_second_run_changes_nothing(invoke: Invoke, running: World, file: Path, docker: FakeDocker) -> None:
@@ -60,21 +60,21 @@ def test_a_new_run_updates_the_context_after_an_election(
     invoke: Invoke, running: World, file: Path, docker: FakeDocker
 ) -> None:
     invoke("context", file)
-    running.leader = "managers-2"
+    running.elect("prod-managers-b-1")
     result = invoke("context", file, "-o", "json")
 
-    assert document(result)["host"] == "ssh://root@prod-managers-2"
-    assert docker.contexts["/config"]["prod"][1] == "ssh://root@prod-managers-2"
+    assert document(result)["host"] == "ssh://root@prod-managers-b-1"
+    assert docker.contexts["/config"]["prod"][1] == "ssh://root@prod-managers-b-1"
 
 
 def test_another_manager_is_used_if_the_leader_is_unreachable(
     invoke: Invoke, running: World, file: Path, docker: FakeDocker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If the leader accepts no connection from here, the next ready manager is used."""
-    monkeypatch.setattr(context, "answers", lambda target: not target.host_key.endswith("managers-1"))
+    monkeypatch.setattr(context, "answers", lambda target: not target.host_key.endswith("managers-a-1"))
     found = document(invoke("context", file, "-o", "json"))
 
-    assert (found["node"], found["leader"]) == ("prod-managers-2", False)
+    assert (found["node"], found["leader"]) == ("prod-managers-b-1", False)
 
 
 def test_nothing_is_written_if_no_manager_is_reachable(

@@ -3,15 +3,24 @@ from __future__ import annotations
 from pathlib import Path
 
 import click
+import pytest
 
 from bootstrap.cli.commands.doctor import MAX_HINTS, as_text
 from bootstrap.model.finding import fail, ok, warn
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
-def test_a_failed_check_gives_exit_code_3(invoke: Invoke, world: World, file: Path) -> None:
-    world.findings = (ok("root", "running as root"), fail("engine", "it does not answer", "start it", "prod-web-1"))
+@pytest.fixture
+def findings(monkeypatch: pytest.MonkeyPatch) -> list:
+    """The results of the checks, which tests/core/test_doctor.py tests."""
+    found = []
+    monkeypatch.setattr("bootstrap.core.session.examine", lambda *_: iter(found))
+    return found
+
+
+def test_a_failed_check_gives_exit_code_3(invoke: Invoke, findings: list, file: Path) -> None:
+    findings += (ok("root", "running as root"), fail("engine", "it does not answer", "start it", "prod-web-1"))
     result = invoke("doctor", file, "-o", "json")
 
     assert result.exit_code == 3
@@ -23,8 +32,8 @@ def test_a_failed_check_gives_exit_code_3(invoke: Invoke, world: World, file: Pa
     }
 
 
-def test_a_warning_is_shown_with_its_fix_and_gives_exit_code_0(invoke: Invoke, world: World, file: Path) -> None:
-    world.findings = (warn("clock", "no time server", "start chrony"),)
+def test_a_warning_is_shown_with_its_fix_and_gives_exit_code_0(invoke: Invoke, findings: list, file: Path) -> None:
+    findings += (warn("clock", "no time server", "start chrony"),)
     result = invoke("doctor", file)
 
     assert result.exit_code == 0
@@ -33,17 +42,17 @@ def test_a_warning_is_shown_with_its_fix_and_gives_exit_code_0(invoke: Invoke, w
     assert "1 checks: 0 failed, 1 warnings" in result.stdout
 
 
-def test_the_commands_of_fixes_name_the_inventory(invoke: Invoke, world: World, file: Path) -> None:
-    world.findings = (warn("reach", "no answer", "run `bootstrap doctor` again"),)
+def test_the_commands_of_fixes_name_the_inventory(invoke: Invoke, findings: list, file: Path) -> None:
+    findings += (warn("reach", "no answer", "run `bootstrap doctor` again"),)
     (check,) = document(invoke("doctor", file, "-o", "json"))["checks"]
 
     assert check["fix"] == f"run `bootstrap doctor {file}` again"
 
 
-def test_passed_checks_are_one_line(invoke: Invoke, world: World, file: Path) -> None:
+def test_passed_checks_are_one_line(invoke: Invoke, findings: list, file: Path) -> None:
     """Passed checks of thirty nodes are one line; the failed node is named."""
     nodes = [f"prod-web-{number}" for number in range(30)]
-    world.findings = (
+    findings += (
         *(ok("engine", "engine 26.1.5", name) for name in nodes),
         fail("engine", "off", "on", "prod-web-99"),
     )
@@ -54,11 +63,9 @@ def test_passed_checks_are_one_line(invoke: Invoke, world: World, file: Path) ->
     assert len(lines) == 5
 
 
-def test_doctor_takes_no_lock_and_makes_no_plan(invoke: Invoke, world: World, file: Path) -> None:
-    world.findings = (ok("root", "running as root"),)
-    invoke("doctor", file)
-
-    assert world.log == []
+def test_doctor_takes_no_lock_and_changes_nothing(invoke: Invoke, world: World, file: Path) -> None:
+    assert "running as root" in invoke("doctor", file).stdout
+    assert set(world.log) == {"look"}
 
 
 def test_equal_problems_are_one_sentence_with_a_fix_for_each_node() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def test_resources_are_listed_before_they_are_deleted(invoke: Invoke, running: W
     result = invoke("down", file, "--yes")
 
     assert result.exit_code == 0
-    assert running.things == {}
+    assert running.machines == {}
     assert "prod: 6 to delete" in result.stderr
     assert result.stdout == "prod: 6 resources deleted\n"
     assert (running.log[0], running.log[-1]) == ("lock down 0", "unlock")
@@ -46,9 +46,9 @@ def test_down_requires_confirmation(invoke: Invoke, running: World, file: Path) 
     refused = invoke("down", file)
     assert refused.exit_code == 2
     assert "--yes" in refused.stderr
-    assert len(running.things) == 6
+    assert len(running.machines) == 6
     assert invoke("down", file, terminal=True, answer="y\n").exit_code == 0
-    assert running.things == {}
+    assert running.machines == {}
 
 
 @pytest.mark.parametrize("terminal", [True, False])
@@ -82,23 +82,23 @@ def test_confirm_by_name(invoke: Invoke, running: World, protected: Path) -> Non
     assert running.log == []
 
     assert invoke("down", protected, "--confirm", "prod").exit_code == 0
-    assert running.things == {}
+    assert running.machines == {}
 
 
 def test_the_name_of_a_protected_cluster_must_be_typed(invoke: Invoke, running: World, protected: Path) -> None:
     """The name must be typed; anything else is declined."""
     assert invoke("down", protected, terminal=True, answer="y\n").exit_code == 1
-    assert len(running.things) == 6
+    assert len(running.machines) == 6
     assert invoke("down", protected, terminal=True, answer="prod\n").exit_code == 0
-    assert running.things == {}
+    assert running.machines == {}
 
 
 def test_a_second_down_deletes_the_rest(invoke: Invoke, running: World, file: Path) -> None:
     """A failed deletion is reported, and the next `down` deletes only the rest."""
     running.fails = frozenset({"delete host/prod-web-1"})
     assert invoke("down", file, "--yes").exit_code == 1
-    assert "host/prod-web-1" in running.things
+    assert "prod-web-1" in running.machines
 
     running.fails = frozenset()
     assert invoke("down", file, "--yes").exit_code == 0
-    assert running.things == {}
+    assert running.machines == {}

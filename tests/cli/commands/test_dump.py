@@ -6,10 +6,9 @@ from pathlib import Path
 from bootstrap.cli.commands.dump import inventory_text, private_values, redactor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
-from bootstrap.model.finding import ok
 from bootstrap.remote.runner import Result
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 from tests.fakes.cluster import cluster
 
 TOKEN = "SWMTKN-1-3pu6hszjas19xyp7ghgosyx9k8atbfcr8p2is99znpy26u2lkl-1awxwuwd3z9j1z3puu7rcgdbx"
@@ -35,7 +34,6 @@ def unpacked(path: Path) -> dict[str, str]:
 
 def test_the_archive_has_all_parts_and_no_secret(invoke: Invoke, running: World, file: Path, tmp_path: Path) -> None:
     """The archive has all parts and the logs of every node, but no secret, and only its owner can read it."""
-    running.findings = (ok("root", "running as root"),)
     running.trail = [{"time": "2026-01-01T00:00:00Z", "what": "up", "detail": TOKEN}]
     running.answers = {"journalctl": Result(0, f"join with {TOKEN}\n")}
     to = tmp_path / "x.tar.gz"
@@ -54,7 +52,7 @@ def test_the_archive_has_all_parts_and_no_secret(invoke: Invoke, running: World,
         "doctor.json",
     } <= set(parts)
     assert {name.split("/")[1] for name in parts if name.startswith("nodes/")} == {
-        *(f"prod-managers-{number}" for number in (1, 2, 3)), "prod-web-1", "prod-dmz-1", "prod-dmz-2",
+        *(f"prod-managers-{zone}-1" for zone in "abc"), "prod-web-1", "prod-dmz-1", "prod-dmz-2",
     }  # fmt: skip
     assert "join with <redacted>" in parts["nodes/prod-web-1/engine.txt"]
     assert not [name for name, text in parts.items() if "SWMTKN" in text]

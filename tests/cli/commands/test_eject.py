@@ -8,19 +8,19 @@ from click.testing import CliRunner
 
 from bootstrap.cli.options import foreign_options
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
 def test_eject_asks_and_names_the_hosts(invoke: Invoke, running: World, file: Path) -> None:
     """The upkeep is paused first, because it would treat hosts without an agent as failed."""
     assert invoke("eject", file, terminal=True, answer="n\n").exit_code == 1
-    assert "upkeep False" not in running.log
+    assert running.control.get("reconcile") is not False
 
     found = document(invoke("eject", file, "--yes", "-o", "json"))
 
     assert found["cluster"] == "prod"
     assert "prod-web-1" in found["ejected"]
-    assert "upkeep False" in running.log
+    assert running.control["reconcile"] is False
 
 
 @pytest.mark.parametrize(("value", "foreign"), [("1", "adopt"), ("0", None), ("no", None)])

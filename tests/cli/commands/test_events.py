@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
 def event(number: int, time: str = "2026-01-01T00:00:00.000000Z", **changed: Any) -> dict[str, Any]:

@@ -3,7 +3,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
 def test_the_graph_is_drawn_in_the_terminal(invoke: Invoke, running: World, file: Path) -> None:
@@ -24,7 +24,7 @@ def test_to_writes_an_svg_file(invoke: Invoke, running: World, file: Path, tmp_p
     assert to.read_text().startswith("<svg ")
     assert found["svg"] == str(to)
     assert len(found["cards"]) == 6
-    assert [card["name"] for card in found["cards"] if card["leader"]] == ["managers-1"]
+    assert [card["name"] for card in found["cards"] if card["leader"]] == ["managers-a-1"]
 
 
 def test_a_graph_without_a_cluster_is_not_an_error(invoke: Invoke, world: World, file: Path) -> None:

@@ -11,10 +11,10 @@ from bootstrap.cli.commands import local
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Fault
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 VERBS = ("reboot", "start", "pause", "resume", "cut", "heal", "kill", "wipe", "fill")
-MANAGERS = ["prod-managers-1", "prod-managers-2", "prod-managers-3"]
+MANAGERS = ["prod-managers-a-1", "prod-managers-b-1", "prod-managers-c-1"]
 WORKERS = ["prod-dmz-1", "prod-dmz-2", "prod-web-1"]
 
 
@@ -124,7 +124,7 @@ def test_a_refused_fault_gives_exit_code_1(invoke: Invoke, running: World, file:
 
 @pytest.mark.parametrize("words", [("cut", "n"), ("heal",), ("heal", "n"), ("partition", "a|b")])
 def test_faults_need_the_provider_local(invoke: Invoke, file: Path, faults: FakeFaults, words: tuple[str, ...]) -> None:
-    file.write_text(file.read_text().replace("provider: local", "provider: aws"))
+    file.write_text("version: 1\ncluster: prod\nprovider: ssh\nmanagers: {hosts: [{address: 10.0.0.1}]}\n")
     name, *rest = words
     result = invoke("local", name, file, *rest)
 

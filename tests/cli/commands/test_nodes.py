@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import pytest
 
 from bootstrap.remote.runner import Result
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 
 
 def test_exec_runs_on_all_nodes(invoke: Invoke, running: World, file: Path) -> None:
@@ -24,7 +25,7 @@ def test_exec_runs_on_all_nodes(invoke: Invoke, running: World, file: Path) -> N
 @pytest.mark.parametrize(
     ("options", "names"),
     [
-        (["--role", "manager"], ["prod-managers-1", "prod-managers-2", "prod-managers-3"]),
+        (["--role", "manager"], ["prod-managers-a-1", "prod-managers-b-1", "prod-managers-c-1"]),
         (["--pool", "web"], ["prod-web-1"]),
         (["--role", "worker", "--pool", "dmz"], ["prod-dmz-1", "prod-dmz-2"]),
     ],
@@ -87,6 +88,7 @@ def test_exec_counts_a_machine_that_is_off_as_failed(
 def test_exec_fails_if_the_machines_of_a_zone_are_not_known(invoke: Invoke, running: World, file: Path) -> None:
     """It would otherwise look as if the command had run everywhere."""
     running.hidden_zones = ("b",)
+    running.quorum = False
     result = invoke("exec", file, "-o", "json", "--", "true")
 
     assert result.exit_code == 1
@@ -100,6 +102,7 @@ def test_exec_suggests_to_wait_while_the_cloud_does_not_list_a_zone(
 ) -> None:
     """`up` refuses to run then. In the second case, the pool's machines may all be in the unknown zone."""
     running.states, running.hidden_zones = {"prod-web-1": state}, hidden
+    running.quorum = not hidden
     result = invoke("exec", file, "--pool", "web", "-o", "json", "--", "true")
 
     assert result.exit_code == 1
@@ -155,9 +158,12 @@ def test_ssh_without_a_command_opens_a_login_shell(invoke: Invoke, running: Worl
     assert running.log[-1] == "shell prod-web-1 []"
 
 
-@pytest.mark.parametrize("word", ["prod-web-1", "5node00000000000000000005", "5nod", "i-00000000000000005"])
+@pytest.mark.parametrize("word", ["prod-web-1", "n-prod-web-1", "n-prod-w", "i-web"])
 def test_a_node_is_found_by_all_its_names(invoke: Invoke, running: World, file: Path, word: str) -> None:
     """Hostname, instance ID, node ID, or its first characters."""
+    running.machines["prod-web-1"] = replace(running.machines["prod-web-1"], id="i-web")
+    running.nodes["prod-web-1"]["instance"] = "i-web"
+
     assert invoke("ssh", file, word, "--", "true").exit_code == 0
     assert running.log[-1] == "shell prod-web-1 ['true']"
 
@@ -167,7 +173,7 @@ def test_an_unknown_node_is_an_error_that_lists_the_nodes(invoke: Invoke, runnin
 
     assert result.exit_code == 1
     assert "there is no node 'nope'" in result.stderr
-    assert "prod-managers-1" in result.stderr
+    assert "prod-managers-a-1" in result.stderr
 
 
 def test_a_command_without_dashes_is_explained(invoke: Invoke, world: World) -> None:

@@ -13,7 +13,7 @@ from bootstrap.core.operations.backup import Backup
 from bootstrap.core.session import Session
 from bootstrap.providers.base import Instance
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 from tests.core.test_lost_quorum import A, B, C, lost, recover
 from tests.core.test_replace import KilledError, killed_at
 

@@ -8,32 +8,24 @@ import pytest
 from click.testing import Result as Ended
 
 from bootstrap.providers.base import LockInfo
-from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import Result
-from bootstrap.swarm.view import View
 from tests.cli.conftest import document
-from tests.cli.fake_session import FakeRunner, FakeSession, World
-from tests.fakes.report import report
+from tests.cli.world import World
 
 Invoke = Callable[..., Ended]
 
 
 @pytest.fixture(autouse=True)
-def manager(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A manager that gives the answers of the world."""
-    agent = Agent(FakeRunner(world, "m1"), "m1")
-    monkeypatch.setattr(FakeSession, "ask", lambda _: View(report(swarm={}), agent), raising=False)
-    says(world, rotated=["worker", "manager"], published_version=3)
+def _rotates(running: World) -> None:
+    says(running, rotated=["worker", "manager"], published_version=3)
 
 
 def says(world: World, code: int = 0, **answer: object) -> None:
-    world.answers["m1"] = Result(code, json.dumps(answer))
+    world.rotation = Result(code, json.dumps(answer))
 
 
-def commands(world: World) -> str:
-    """The arguments of the one call to the agent."""
-    (line,) = (line for line in world.log if line.startswith("run m1"))
-    return line
+def commands(world: World) -> list[tuple[str, ...]]:
+    return [call for call in world.calls if call[0] != "status"]
 
 
 def test_json_has_only_roles_and_version(invoke: Invoke, world: World, file: Path) -> None:
@@ -45,7 +37,7 @@ def test_the_agent_gets_roles_and_age(invoke: Invoke, world: World, file: Path) 
     """A manager gets the role and the age in seconds. There is no lock and no question."""
     result = invoke("rotate-tokens", file, "--role", "manager", "--if-older-than", "2d")
     assert result.exit_code == 0
-    assert "'rotate', '--role', 'manager', '--if-older-than', '172800', '--json'" in commands(world)
+    assert commands(world) == [("rotate", "--role", "manager", "--if-older-than", "172800")]
     assert not [line for line in world.log if line.startswith("lock")]
 
 

@@ -1,26 +1,30 @@
 from __future__ import annotations
 
 import errno
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from bootstrap.agent.protocol.control import parse_control
+from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Plan
-from tests.cli.conftest import INVENTORY, Invoke, document
-from tests.cli.fake_session import FakeSession, Overlay, Thing, World
+from bootstrap.providers.base import Fault
+from tests.cli.conftest import INVENTORY, Invoke, add_network, document, list_steps
+from tests.cli.world import OLD_NETWORK, Provider, World
+
+PAUSED = Fault("paused", "its machine is paused", "bootstrap local resume")
 
 
 def test_scale_changes_the_size_of_the_group(invoke: Invoke, running: World, file: Path) -> None:
     """The group gets the new size, the inventory is not changed, and the status is printed."""
-    result = invoke("scale", file, "web=4", "-o", "json")
+    result = invoke("scale", file, "web=4", "-o", "json", "--parallel", "1")
 
     assert result.exit_code == 0
     assert document(result)["cluster"] == "prod"
-    assert running.sizes == {"web": 4}
-    assert [line for line in running.log if line != "look"] == [
+    assert running.sizes == {"prod-pool-web": 4}
+    assert list_steps(running) == [
         "lock scale 0", "size web 4", "create host/prod-web-2", "create host/prod-web-3", "create host/prod-web-4",
         "unlock",
     ]  # fmt: skip
@@ -29,35 +33,36 @@ def test_scale_changes_the_size_of_the_group(invoke: Invoke, running: World, fil
 
 def test_problems_of_other_pools_are_only_a_warning(invoke: Invoke, running: World, file: Path) -> None:
     """Other problems are a warning: `healthy` is about the whole cluster, the exit code only about this pool."""
-    running.problem = "prod-dmz-1 is paused"
+    running.hurt = {"prod-dmz-1": PAUSED}
 
     result = invoke("scale", file, "web=4", "-o", "json")
 
     assert result.exit_code == 0, result.stderr
     assert document(result)["healthy"] is False
-    assert "pool web is scaled; the cluster has other problems: prod-dmz-1 is paused" in result.stderr
-    assert "wait healthy 15" in running.log
+    assert "pool web is scaled; the cluster has other problems: prod-dmz-1: its machine is paused" in result.stderr
+    assert running.clock.now() <= 20
 
 
 def test_problems_of_other_pools_are_only_a_warning_with_write(invoke: Invoke, running: World, file: Path) -> None:
     """With --write too, only the pool's own machines are awaited."""
-    running.problem = "prod-web-1 is paused"
+    running.hurt = {"prod-web-1": PAUSED}
 
     assert invoke("scale", file, "dmz=4", "--write", "--yes").exit_code == 0
-    assert "host/prod-dmz-4" in running.things
+    assert "prod-dmz-4" in running.machines
     assert invoke("up", file, "--yes").exit_code == 1
 
 
 def test_scale_leaves_other_changes_to_up(invoke: Invoke, running: World, file: Path) -> None:
     """Other changes are left to `up`: a missing network stays missing."""
     invoke("scale", file, "web=3")
-    running.networks = ("edge",)
-    del running.things["host/prod-dmz-1"]
-    running.things["host/prod-old-1"] = Thing("prod-old-1", world=running)
+    add_network(file)
+    del running.machines["prod-dmz-1"]
+    running.halves.add("prod-old-1")
     running.log.clear()
 
     assert invoke("scale", file, "web=1").exit_code == 0
-    assert [line for line in running.log if line.startswith(("create", "delete"))] == [
+    assert running.networks == {}
+    assert sorted(line for line in running.log if line.startswith(("create", "delete"))) == [
         "delete host/prod-web-2", "delete host/prod-web-3",
     ]  # fmt: skip
 
@@ -94,7 +99,7 @@ def test_an_invalid_size_or_pool_gives_exit_code_2(
 def test_scale_uses_bootstrap_file(invoke: Invoke, running: World, file: Path) -> None:
     """`bootstrap scale web=2` is enough then."""
     assert invoke("scale", "web=2", env={"BOOTSTRAP_FILE": str(file)}).exit_code == 0
-    assert running.sizes == {"web": 2}
+    assert running.sizes == {"prod-pool-web": 2}
 
 
 def test_write_changes_only_the_number_in_the_file(invoke: Invoke, running: World, file: Path) -> None:
@@ -105,7 +110,7 @@ def test_write_changes_only_the_number_in_the_file(invoke: Invoke, running: Worl
     assert result.exit_code == 0
     assert file.read_text() == INVENTORY.replace("dmz: {count: 2}", "dmz: {count: 4}")
     assert file.stat().st_mode & 0o777 == 0o640
-    assert "host/prod-dmz-4" in running.things
+    assert "prod-dmz-4" in running.machines
     assert sorted(path.name for path in file.parent.iterdir()) == ["prod.yml"]
 
 
@@ -118,24 +123,16 @@ def test_write_keeps_utf_16(invoke: Invoke, running: World, file: Path) -> None:
     assert file.read_bytes() == text.replace("dmz: {count: 2}", "dmz: {count: 4}").encode("utf-16")
 
 
-def test_write_plans_the_changed_inventory_after_an_election(
-    invoke: Invoke, running: World, file: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_write_plans_the_changed_inventory_after_an_election(invoke: Invoke, running: World, file: Path) -> None:
     """The confirmed plan is one of the changed inventory, made with a manager."""
-    running.formed, hidden = False, Overlay("old", world=running)
-
-    def ask(self: FakeSession) -> None:
-        running.formed = True
-        running.things[hidden.key] = hidden
-
-    monkeypatch.setattr(FakeSession, "control", lambda _: parse_control({"phase": "FORMED"}))
-    monkeypatch.setattr(FakeSession, "ask", ask, raising=False)
+    running.networks["old"] = OLD_NETWORK
+    running.election_ends = running.clock.now() + 3
     result = invoke("scale", file, "dmz=4", "--write", terminal=True, answer="y\n")
 
     assert result.exit_code == 0, result.stderr
     assert result.stderr.count("apply this plan?") == 1
-    assert {"host/prod-dmz-4", hidden.key} & set(running.things) == {"host/prod-dmz-4"}
-    assert [line for line in running.log if line.startswith("wait formed")] == []
+    assert ("prod-dmz-4" in running.machines, running.networks) == (True, {})
+    assert "wait.quorum" not in running.log
 
 
 def test_write_keeps_changes_that_were_made_meanwhile(invoke: Invoke, running: World, file: Path) -> None:
@@ -151,7 +148,7 @@ def test_write_keeps_changes_that_were_made_meanwhile(invoke: Invoke, running: W
     assert result.exit_code == 1
     assert f"{file}: the inventory was changed meanwhile" in result.stderr
     assert file.read_text() == theirs
-    assert "host/prod-dmz-4" not in running.things
+    assert "prod-dmz-4" not in running.machines
 
 
 def test_errors_with_write_name_the_inventory(
@@ -159,10 +156,10 @@ def test_errors_with_write_name_the_inventory(
 ) -> None:
     """Not its draft, which no longer exists then."""
 
-    def going(self: FakeSession) -> Plan:
+    def going(self: Provider, *_: object) -> Plan:
         raise BootstrapError("a `down` did not finish", fix=f"run `bootstrap down {self.cluster.file}` again")
 
-    monkeypatch.setattr(FakeSession, "plan_up", going)
+    monkeypatch.setattr(Provider, "desired", going)
 
     assert f"hint: run `bootstrap down {file}` again" in invoke("scale", file, "dmz=4", "--write", "--yes").stderr
 
@@ -185,7 +182,7 @@ def test_an_invalid_size_leaves_the_file_unchanged(invoke: Invoke, running: Worl
     result = invoke("scale", file, "managers=4", "--write", "--yes")
 
     assert result.exit_code == 2
-    assert result.stderr.startswith(f"{file}:3:1: error[E031]")
+    assert result.stderr.startswith(f"{file}:6:10: error[E031]")
     assert file.read_text() == INVENTORY
     assert sorted(path.name for path in file.parent.iterdir()) == ["prod.yml"]
 
@@ -193,7 +190,7 @@ def test_an_invalid_size_leaves_the_file_unchanged(invoke: Invoke, running: Worl
 def test_a_declined_write_leaves_the_file_unchanged(invoke: Invoke, running: World, file: Path) -> None:
     assert invoke("scale", file, "dmz=4", "--write", terminal=True, answer="n\n").exit_code == 1
     assert file.read_text() == INVENTORY
-    assert "host/prod-dmz-4" not in running.things
+    assert "prod-dmz-4" not in running.machines
 
 
 def test_write_without_a_terminal_needs_yes(invoke: Invoke, running: World, file: Path) -> None:
@@ -221,9 +218,11 @@ def test_write_is_refused_for_a_pool_without_count(invoke: Invoke, running: Worl
 
 def test_scale_is_refused_for_a_pool_with_hosts(invoke: Invoke, running: World, file: Path) -> None:
     """The size of a pool with hosts is the length of its list: exit code 2."""
-    file.write_text(INVENTORY + "  db: {hosts: [10.0.0.1]}\n")
+    groups = "managers: {hosts: [{address: 10.0.0.1}]}\npools: {db: {hosts: [{address: 10.0.0.2}]}}"
+    file.write_text(f"version: 1\ncluster: prod\nprovider: ssh\n{groups}\n")
+    result = invoke("scale", file, "db=2")
 
-    assert invoke("scale", file, "db=2").exit_code == 2
+    assert (result.exit_code, "error[" in result.stderr) == (2, False), result.stderr
 
 
 def test_write_follows_a_symbolic_link(invoke: Invoke, running: World, file: Path, tmp_path: Path) -> None:
@@ -239,8 +238,9 @@ def test_write_follows_a_link_to_another_file_system(
     invoke: Invoke, running: World, file: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The file is changed in its own directory, and no temporary file is left."""
-    link = tmp_path / "elsewhere" / "link.yml"
-    link.parent.mkdir()
+    (tmp_path / "elsewhere").mkdir()
+    file = file.rename(tmp_path / "elsewhere" / file.name)
+    link = tmp_path / "link.yml"
     link.symlink_to(file)
     move = Path.replace
 
@@ -253,7 +253,7 @@ def test_write_follows_a_link_to_another_file_system(
     file.chmod(0o640)
     result = invoke("scale", link, "dmz=3", "--write", "--yes")
 
-    assert (result.exit_code, link.is_symlink()) == (0, True)
+    assert (result.exit_code, link.is_symlink()) == (0, True), result.stderr
     assert file.read_text() == INVENTORY.replace("dmz: {count: 2}", "dmz: {count: 3}")
     assert file.stat().st_mode & 0o777 == 0o640
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["elsewhere", "link.yml", "prod.yml"]
@@ -263,63 +263,65 @@ def test_the_same_scale_continues_after_a_failure(invoke: Invoke, running: World
     """The size is stored first, so after a failure the same command completes the change."""
     running.fails = frozenset({"create host/prod-web-3", "delete host/prod-web-2"})
     assert invoke("scale", file, "web=3", "--parallel", "1").exit_code == 1
-    assert "host/prod-web-3" not in running.things
+    assert "prod-web-3" not in running.machines
     running.fails = frozenset()
 
     assert invoke("scale", file, "web=3").exit_code == 0
-    assert "host/prod-web-3" in running.things
+    assert "prod-web-3" in running.machines
 
     running.fails = frozenset({"delete host/prod-web-2"})
     assert invoke("scale", file, "web=1").exit_code == 1
     running.fails = frozenset()
 
     assert invoke("scale", file, "web=1").exit_code == 0
-    assert "host/prod-web-2" not in running.things
+    assert "prod-web-2" not in running.machines
 
 
 def test_a_cluster_that_is_being_deleted_keeps_its_size(
     invoke: Invoke, running: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def going(_: FakeSession) -> Plan:
+    def going(*_: object) -> Plan:
         raise BootstrapError("a `down` of this cluster started and did not finish", code="E112")
 
-    monkeypatch.setattr(FakeSession, "plan_up", going)
+    monkeypatch.setattr(Provider, "desired", going)
 
     assert invoke("scale", file, "web=3").exit_code == 1
     assert running.sizes == {}
 
 
+def repeat_web_nodes(monkeypatch: pytest.MonkeyPatch, is_kept: Callable[[], bool]) -> None:
+    """The pool web has twice its nodes in the status, as if its group had not deleted their machines yet."""
+    read_status = Session.status
+
+    def status(session: Session) -> dict[str, Any]:
+        found = read_status(session)
+        old = [node for node in found["nodes"] if node["pool"] == "web"] if is_kept() else []
+        return {**found, "nodes": [*found["nodes"], *old]}
+
+    monkeypatch.setattr(Session, "status", status)
+
+
 def test_scale_waits_until_a_group_has_removed_its_machines(
     invoke: Invoke, running: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    look, left = FakeSession.status, list(range(4))
-
-    def status(self: FakeSession) -> dict[str, Any]:
-        found = look(self)
-        old = [one for one in found["nodes"] if one["pool"] == "web"] if left else []
-        del left[:1]
-        return {**found, "nodes": [*found["nodes"], *old]}
-
-    monkeypatch.setattr(FakeSession, "status", status)
-    running.problem = "prod-dmz-1 is paused"
+    removed_at = running.clock.now() + 40
+    repeat_web_nodes(monkeypatch, lambda: running.clock.now() < removed_at)
+    running.hurt = {"prod-dmz-1": PAUSED}
 
     assert invoke("scale", file, "web=1").exit_code == 0
-    assert left == []
+    assert removed_at <= running.clock.now() <= removed_at + 15
 
 
 def test_scale_ends_if_the_pool_grows_again(
     invoke: Invoke, running: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    look, looks = FakeSession.status, list[int]()
+    def grow() -> bool:
+        if "wait.service" in running.log:
+            running.sizes["prod-pool-web"] = 2
+        return True
 
-    def status(self: FakeSession) -> dict[str, Any]:
-        found = look(self)
-        if looks:
-            running.sizes["web"] = 2
-        looks.append(1)
-        return {**found, "nodes": [*found["nodes"], *(one for one in found["nodes"] if one["pool"] == "web")]}
+    repeat_web_nodes(monkeypatch, grow)
+    running.hurt = {"prod-dmz-1": PAUSED}
 
-    monkeypatch.setattr(FakeSession, "status", status)
-    running.problem = "prod-dmz-1 is paused"
     assert invoke("scale", file, "web=1").exit_code == 0
-    assert len(looks) < 10
+    assert running.clock.now() < 30

@@ -9,16 +9,18 @@ from bootstrap.cli.show.tables import MAX_WIDTH
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Fault
 from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import World
+from tests.cli.world import World
 from tests.fakes.clock import FakeClock
 
+ENGINE_DOWN = Fault("crashed", "its engine is down", "bootstrap up")
 KEYS = {"cluster", "provider", "swarm_id", "epoch", "healthy", "problems", "notes", "running", "pools", "services", "quorum", "zones", "nodes", "unjoined",
-        "outdated", "tokens", "last_backup", "reserve", "disks", "https", "backups", "homes", "releases", "images"}  # fmt: skip
+        "outdated", "tokens", "last_backup", "reserve", "disks", "https", "backups", "homes", "releases", "images", "resources"}  # fmt: skip
 
 
 @pytest.fixture
-def clock() -> FakeClock:
-    return FakeClock()
+def clock(running: World) -> FakeClock:
+    running.clock.time = running.formed_at = 0.0
+    return running.clock
 
 
 def test_a_missing_cluster_gives_exit_code_0(invoke: Invoke, world: World, file: Path) -> None:
@@ -52,13 +54,13 @@ def test_a_healthy_cluster_passes_the_check(invoke: Invoke, running: World, file
     ]
     assert len(rows) == 6
     leaders = [row.split()[0] for row in rows if "leader" in row]
-    assert leaders == ["prod-managers-1"]
+    assert leaders == ["prod-managers-a-1"]
     assert set(running.log) == {"look"}
 
 
 def test_problems_are_shown_with_their_fix(invoke: Invoke, running: World, file: Path) -> None:
     """Each problem has a fix. --check prints the same document and no error."""
-    running.problem = "its engine is down"
+    running.hurt = {"prod-web-1": ENGINE_DOWN}
     result = invoke("status", file, "--check")
 
     assert result.exit_code == 3
@@ -70,15 +72,15 @@ def test_problems_are_shown_with_their_fix(invoke: Invoke, running: World, file:
 
 def test_a_machine_that_is_off_is_not_shown_as_ready(invoke: Invoke, running: World, file: Path) -> None:
     """The table shows the machine's state while the swarm still reports `ready`."""
-    running.states = {"prod-managers-2": "stopped"}
-    running.hurt = {"prod-managers-1": Fault("paused", "its machine is paused", "bootstrap local resume")}
+    running.states = {"prod-managers-b-1": "stopped"}
+    running.hurt = {"prod-managers-a-1": Fault("paused", "its machine is paused", "bootstrap local resume")}
     table = invoke("status", file).stdout.split("\n\n")[0].splitlines()
     rows = {row.split()[0]: row for row in table}
 
-    assert [word in rows["prod-managers-2"].split() for word in ("off", "ready", "reachable")] == [True, False, False]
-    assert [word in rows["prod-managers-1"].split() for word in ("paused", "ready", "leader")] == [True, False, True]
+    assert [word in rows["prod-managers-b-1"].split() for word in ("off", "ready", "reachable")] == [True, False, False]
+    assert [word in rows["prod-managers-a-1"].split() for word in ("paused", "ready", "leader")] == [True, False, True]
     assert [row for row in table[1:] if "ready" in row.split()] == [
-        row for name, row in rows.items() if name not in {"NODE", "prod-managers-1", "prod-managers-2"}
+        row for name, row in rows.items() if name not in {"NODE", "prod-managers-a-1", "prod-managers-b-1"}
     ]
 
 
@@ -100,7 +102,7 @@ def test_an_old_node_is_not_shown_as_ready() -> None:
 
 def test_managers_that_are_off_are_subtracted_in_the_headline(invoke: Invoke, running: World, file: Path) -> None:
     """The headline subtracts machines that are off before the swarm notices."""
-    running.states = {"prod-managers-2": "stopped"}
+    running.states = {"prod-managers-b-1": "stopped"}
 
     assert "3 managers, can lose 0" in invoke("status", file).stdout
 
@@ -136,17 +138,17 @@ def test_the_table_fits_the_terminal(invoke: Invoke, running: World, file: Path,
 
 def test_wait_ends_when_the_cluster_is_healthy(invoke: Invoke, running: World, file: Path, clock: FakeClock) -> None:
     """--wait prints each reason for waiting once."""
-    running.healthy_after = 3
+    running.down_until = {"prod-web-1": 3.0}
     result = invoke("status", file, "--wait", "2m", clock=clock.now, sleep=clock.sleep)
 
     assert result.exit_code == 0
     assert clock.now() == 3.0
-    assert result.stderr == "waiting: not yet\n"
+    assert [line.split(":")[0] for line in result.stderr.splitlines()] == ["waiting"]
 
 
 def test_a_wait_that_times_out_gives_exit_code_3(invoke: Invoke, running: World, file: Path, clock: FakeClock) -> None:
     """At the timeout the exit code is 3, and stdout has the last status."""
-    running.problem = "its engine is down"
+    running.hurt = {"prod-web-1": ENGINE_DOWN}
     result = invoke("status", file, "--wait", "10s", "-o", "json", clock=clock.now, sleep=clock.sleep)
 
     assert result.exit_code == 3
@@ -155,7 +157,7 @@ def test_a_wait_that_times_out_gives_exit_code_3(invoke: Invoke, running: World,
 
 
 def test_bootstrap_wait_sets_wait(invoke: Invoke, running: World, file: Path, clock: FakeClock) -> None:
-    running.problem = "x"
+    running.hurt = {"prod-web-1": ENGINE_DOWN}
     assert invoke("status", file, env={"BOOTSTRAP_WAIT": "3s"}, clock=clock.now, sleep=clock.sleep).exit_code == 3
     assert clock.now() == 3.0
 
@@ -177,7 +179,7 @@ def test_watch_prints_no_control_characters(invoke: Invoke, running: World, file
     def interrupt(_: float) -> None:
         raise KeyboardInterrupt
 
-    running.problem = "a task says \x1b]0;title\x07"
+    running.hurt = {"prod-web-1": Fault("paused", "a task says \x1b]0;title\x07", "")}
 
     assert r"a task says \x1b]0;title\x07" in invoke("status", file, "--watch", sleep=interrupt).stdout
 

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -9,43 +10,57 @@ from typing import Any
 import click
 import pytest
 
+from bootstrap.agent.protocol.control import parse_control
 from bootstrap.core.events import Event, Note
-from tests.cli.conftest import Invoke, document
-from tests.cli.fake_session import FakeSession, Overlay, Thing, World
+from bootstrap.core.phases import waiting
+from bootstrap.core.session import Session
+from bootstrap.providers.base import Fault
+from tests.cli.conftest import Invoke, add_network, document
+from tests.cli.world import BOOT_TIME, OLD_NETWORK, Host, Provider, World
 
-HOSTS = ["prod-dmz-1", "prod-dmz-2", "prod-managers-1", "prod-managers-2", "prod-managers-3", "prod-web-1"]
+ENGINE_DOWN = Fault("crashed", "its engine is down", "bootstrap up")
+HOSTS = ["prod-dmz-1", "prod-dmz-2", "prod-managers-a-1", "prod-managers-b-1", "prod-managers-c-1", "prod-web-1"]
+
+
+def lose_quorum_after_waits(world: World, monkeypatch: pytest.MonkeyPatch, *, times: int) -> list[float]:
+    """The managers have a quorum during each wait for one, but not after the first ones. Returns their timeouts."""
+    timeouts = list[float]()
+    wait_formed = Session.wait_formed
+
+    def wait(session: Session, timeout: float) -> Iterator[Event]:
+        timeouts.append(timeout)
+        world.quorum = True
+        yield from wait_formed(session, timeout)
+        world.quorum = len(timeouts) > times
+
+    monkeypatch.setattr(Session, "wait_formed", wait)
+    return timeouts
 
 
 def test_up_runs_all_stages_in_order(invoke: Invoke, world: World, file: Path) -> None:
     """The stages in their order: lock, plan, apply, form, plan inside the swarm, wait until healthy, unlock."""
-    world.networks = ("edge",)
-    world.healthy_after = 1
+    add_network(file)
+    world.down_until = {"prod-web-1": 4.0}
+    world.on["wait.quorum"] = lambda: world.log.append(f"{len(world.machines)} machines, {list(world.networks)}")
+    world.on["wait.health"] = lambda: world.log.append(f"{len(world.machines)} machines, {list(world.networks)}")
     result = invoke("up", file, "--yes")
 
     assert result.exit_code == 0
-    assert sorted(one.name for one in world.things.values()) == ["edge", *HOSTS]
-    steps = [line for line in world.log if line != "look"]
+    assert sorted(world.machines) == HOSTS
+    steps = list(dict.fromkeys(line for line in world.log if line != "look"))
     assert steps[0] == "lock up 0"
-    assert steps[-4:] == ["wait formed 900", "create network/edge", "wait healthy 600", "unlock"]
+    assert steps[-5:] == ["wait.quorum", "6 machines, []", "wait.health", "6 machines, ['edge']", "unlock"]
 
 
-def test_networks_are_created_also_after_an_election(invoke: Invoke, world: World, file: Path) -> None:
+def test_networks_are_created_also_after_an_election(
+    invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """If the managers elect a leader after the first response, the run waits for it and creates the network."""
-    world.networks = ("edge",)
-    waits: list[bool] = []
+    add_network(file)
+    waits = lose_quorum_after_waits(world, monkeypatch, times=1)
 
-    def elect() -> None:
-        waits.append(world.formed)
-        if len(waits) == 2:  # now one leads for good
-            world.on.clear()
-
-    def lose() -> None:
-        if len(waits) == 1:
-            world.formed = False
-
-    world.on = {"wait formed 900": elect, "look": lose}
     assert invoke("up", file, "--yes").exit_code == 0
-    assert "network/edge" in world.things
+    assert list(world.networks) == ["edge"]
     assert len(waits) == 2
 
 
@@ -53,53 +68,48 @@ def test_a_failed_host_is_not_created_again_in_the_same_run(
     invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The other hosts form the swarm, and the failure is raised at the end."""
-    monkeypatch.setattr(Thing, "alone", True)
-    world.networks, world.fails = ("edge",), frozenset({"create host/prod-web-1"})
+    monkeypatch.setattr(Host, "alone", True)
+    add_network(file)
+    world.fails = frozenset({"create host/prod-web-1"})
     result = invoke("up", file, "--yes")
 
     assert result.exit_code == 1
     assert "the cloud said no" in result.stderr
     assert world.log.count("create host/prod-web-1") == 1
-    assert sorted(one.name for one in world.things.values()) == ["edge", *HOSTS[:-1]]
+    assert [*world.networks, *sorted(world.machines)] == ["edge", *HOSTS[:-1]]
 
 
 def test_nothing_waits_for_a_swarm_if_every_machine_failed(
     invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Thing, "alone", True)
+    monkeypatch.setattr(Host, "alone", True)
     world.fails = frozenset(f"create host/{name}" for name in HOSTS)
     result = invoke("up", file, "--yes")
 
     assert result.exit_code == 1
     assert "the cloud said no" in result.stderr
-    assert not [one for one in world.log if one.startswith("wait formed")]
+    assert "wait.quorum" not in world.log
 
 
 def test_nothing_waits_for_a_swarm_if_its_founder_failed(
     invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The other hosts cannot create it."""
-    monkeypatch.setattr(Thing, "alone", True)
+    monkeypatch.setattr(Host, "alone", True)
     control = {"phase": "EMPTY", "founder": "m", "machines": {"m": {"hostname": HOSTS[2]}}}
-    monkeypatch.setattr(FakeSession, "control", lambda _: control)
+    monkeypatch.setattr(Provider, "control", lambda _: parse_control(control))
     world.fails = frozenset({f"create host/{HOSTS[2]}"})
 
     assert "the cloud said no" in invoke("up", file, "--yes").stderr
-    assert not [one for one in world.log if one.startswith("wait formed")]
+    assert "wait.quorum" not in world.log
 
 
 def test_up_times_out_if_no_manager_stays_leader(
     invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If managers respond at each wait but at no plan, the run ends after the boot timeout."""
-    waits: list[float] = []
-
-    def flap(self: FakeSession, timeout: float) -> Iterator[Event]:
-        waits.append(timeout)
-        assert len(waits) < 1000, "this never ends"
-        return iter(())
-
-    monkeypatch.setattr(FakeSession, "wait_formed", flap)
+    waits = lose_quorum_after_waits(world, monkeypatch, times=1000)
+    monkeypatch.setattr(waiting, "POLL_INTERVAL", 100.0)
     result = invoke("up", file, "--yes")
 
     assert result.exit_code == 1
@@ -114,7 +124,7 @@ def test_stdout_has_only_the_status(invoke: Invoke, world: World, file: Path) ->
     assert result.stdout.startswith("NODE")
     assert "prod: healthy: 3 managers, can lose 1; 3 workers" in result.stdout
     assert "prod: 6 to create" in result.stderr
-    assert "host prod-web-1: created (0.0 s)" in result.stderr
+    assert "host prod-web-1: created (" in result.stderr
     assert "prod-web-1: engine (" in result.stderr
     assert "\x1b[" not in result.output
 
@@ -123,23 +133,23 @@ def test_json_of_up_is_the_status(invoke: Invoke, world: World, file: Path) -> N
     found = document(invoke("up", file, "--yes", "-o", "json"))
 
     assert found["healthy"] is True
-    assert [node["hostname"] for node in found["nodes"]] == HOSTS
+    assert sorted(node["hostname"] for node in found["nodes"]) == HOSTS
 
 
 def test_up_prints_the_status_that_ended_the_wait(
     invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    wait = FakeSession.wait_healthy
+    wait = Session.wait_healthy
 
-    def flap(self: FakeSession, timeout: float, *arguments: Any) -> Iterator[Event]:
+    def flap(self: Session, timeout: float, *arguments: Any) -> Iterator[Event]:
         yield from wait(self, timeout, *arguments)
-        world.problem = "the leader changed"
+        world.hurt = {"prod-web-1": ENGINE_DOWN}
 
-    monkeypatch.setattr(FakeSession, "wait_healthy", flap)
-    world.healthy_after = 1
+    monkeypatch.setattr(Session, "wait_healthy", flap)
+    world.down_until = {"prod-web-1": 4.0}
     found = document(invoke("up", file, "--yes", "-o", "json"))
 
-    assert world.problem
+    assert world.hurt
     assert found["healthy"] is True
 
 
@@ -189,7 +199,7 @@ def test_no_input_never_asks(invoke: Invoke, world: World, file: Path) -> None:
 
     assert result.exit_code == 2
     assert "--no-input is set" in result.stderr
-    assert world.things == {}
+    assert world.machines == {}
 
 
 def test_yes_and_the_file_can_be_variables(invoke: Invoke, world: World, file: Path) -> None:
@@ -197,7 +207,7 @@ def test_yes_and_the_file_can_be_variables(invoke: Invoke, world: World, file: P
     result = invoke("up", env={"BOOTSTRAP_YES": "1", "BOOTSTRAP_FILE": str(file)})
 
     assert result.exit_code == 0
-    assert world.formed
+    assert sorted(world.machines) == HOSTS
 
 
 def test_the_default_file_is_bootstrap_yml(
@@ -216,7 +226,7 @@ def test_up_asks_on_a_terminal(invoke: Invoke, world: World, file: Path, answer:
     result = invoke("up", file, terminal=True, answer=answer)
 
     assert result.exit_code == code
-    assert len(world.things) == (0 if code else 6)
+    assert len(world.machines) == (0 if code else 6)
     assert "apply this plan?" in result.stderr
     assert code == 0 or "declined: nothing was changed" in result.stderr
 
@@ -226,44 +236,45 @@ def test_quiet_does_not_hide_a_plan_that_must_be_confirmed(invoke: Invoke, world
 
 
 def test_both_plans_are_confirmed_once(invoke: Invoke, world: World, file: Path) -> None:
-    world.networks = ("edge",)
+    add_network(file)
     result = invoke("up", file, terminal=True, answer="y\n")
 
     assert result.exit_code == 0
     assert result.stderr.count("apply this plan?") == 1
-    assert "network/edge" in world.things
+    assert "edge" in world.networks
 
 
 def test_the_second_plan_is_confirmed_if_the_first_was_empty(invoke: Invoke, running: World, file: Path) -> None:
     """After an interruption the first plan can be empty. Then the second one is confirmed."""
-    running.formed, running.networks = False, ("edge",)
+    add_network(file)
+    running.formed_at = running.clock.now() + BOOT_TIME
     result = invoke("up", file, terminal=True, answer="n\n")
 
     assert result.exit_code == 1
-    assert "network/edge" not in running.things
+    assert "edge" not in running.networks
 
 
 def test_no_wait_does_not_wait_for_health(invoke: Invoke, world: World, file: Path) -> None:
     """--no-wait forms the swarm but does not wait for health."""
-    world.healthy_after = 5
+    world.down_until = {"prod-web-1": 60.0}
     result = invoke("up", file, "--yes", "--no-wait")
 
     assert result.exit_code == 0
-    assert "wait formed 900" in world.log
-    assert "wait healthy 600" not in world.log
+    assert "wait.quorum" in world.log
+    assert "wait.health" not in world.log
 
 
 def test_no_wait_ends_when_the_cloud_accepted_the_changes(
     invoke: Invoke, world: World, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The machines form the swarm by themselves, so the command ends when the provider has accepted the changes."""
-    opened, world.networks = world.open, ("edge",)
+    add_network(file)
+    open_session = world.open
 
-    def in_a_cloud(path: Path, **given: Any) -> FakeSession:
-        session = opened(path, **given)
+    def in_a_cloud(path: Path, **given: Any) -> Session:
+        session = open_session(path, **given)
         managers = replace(session.cluster.managers, machines=("t3.small",))
-        session.cluster = replace(session.cluster, managers=managers)
-        return session
+        return replace(session, cluster=replace(session.cluster, managers=managers))
 
     monkeypatch.setattr(world, "open", in_a_cloud)
     result = invoke("up", file, "--yes", "--no-wait")
@@ -272,24 +283,26 @@ def test_no_wait_ends_when_the_cloud_accepted_the_changes(
     assert [one for one in world.log if one.startswith("wait")] == []
     assert f"`bootstrap up {file}` then creates its networks and stacks" in result.stderr
 
-    world.formed = True
+    world.clock.sleep(BOOT_TIME)
     assert invoke("up", file, "--yes", "--no-wait").exit_code == 0
-    assert "network/edge" in world.things
+    assert "edge" in world.networks
 
 
+@pytest.mark.usefixtures("rare_polls")
 def test_an_unhealthy_cluster_gives_exit_code_1(invoke: Invoke, world: World, file: Path) -> None:
     """The exit code is 1. Stdout has the status, stderr the reason."""
-    world.problem = "its engine is down"
+    world.down_until = {"prod-web-1": math.inf}
     result = invoke("up", file, "--yes")
 
     assert result.exit_code == 1
     assert "not healthy within 600 s" in result.stderr
-    assert "its engine is down" in result.stdout
+    assert f"bootstrap logs {file} prod-web-1" in result.stdout
 
 
+@pytest.mark.usefixtures("rare_polls")
 def test_json_of_an_unhealthy_up_is_the_error(invoke: Invoke, world: World, file: Path) -> None:
     """Scripts get one document: the error."""
-    world.problem = "its engine is down"
+    world.down_until = {"prod-web-1": math.inf}
 
     assert document(invoke("up", file, "--yes", "-o", "json"))["error"]["code"] == "unhealthy"
 
@@ -307,27 +320,27 @@ def test_roll_cannot_be_combined_with_no_wait(invoke: Invoke, world: World, file
 def test_deletions_inside_the_swarm_are_confirmed_separately(
     invoke: Invoke, world: World, file: Path, answers: str, code: int
 ) -> None:
-    world.hidden = (Overlay("old", world=world),)
+    world.networks["old"] = OLD_NETWORK
     result = invoke("up", file, terminal=True, answer=answers)
 
     assert result.exit_code == code
     assert result.stderr.count("apply this plan?") == 2
-    assert ("network/old" in world.things) is bool(code)
+    assert ("old" in world.networks) is bool(code)
     assert ("declined: nothing more was changed" in result.stderr) is bool(code)
 
 
 def test_replacements_inside_the_swarm_are_confirmed_separately(invoke: Invoke, world: World, file: Path) -> None:
     """So are replacements; with --yes there is no question."""
-    world.networks = ("edge",)
-    world.hidden = (Overlay("edge", image="other", world=world),)
+    add_network(file)
+    world.networks["edge"] = {**OLD_NETWORK, "name": "edge"}
 
     assert invoke("up", file, terminal=True, answer="y\nn\n").exit_code == 1
-    assert world.things["network/edge"].image == "other"
+    assert world.networks["edge"]["internal"]
 
-    world.formed = False
+    world.formed_at = world.clock.now() + BOOT_TIME
 
     assert invoke("up", file, "--yes").exit_code == 0
-    assert world.things["network/edge"].image != "other"
+    assert not world.networks["edge"]["internal"]
 
 
 @pytest.mark.parametrize("words", [("up", "--yes"), ("plan",)])
@@ -358,13 +371,13 @@ def test_a_note_of_the_engine_is_printed(
 ) -> None:
     """A note of the engine is printed as text and as JSON."""
 
-    def forming(session: FakeSession, timeout: float) -> Iterator[Event]:
-        world.formed = True
+    def forming(session: Session, timeout: float) -> Iterator[Event]:
+        world.clock.sleep(BOOT_TIME)
         yield Note("node prod-web-1 [old] was not empty after 900 s: removed all the same")
 
-    monkeypatch.setattr(FakeSession, "wait_formed", forming)
+    monkeypatch.setattr(Session, "wait_formed", forming)
     plain = invoke("up", file, "--yes").stderr
-    world.formed = False
+    world.formed_at = world.clock.now() + BOOT_TIME
     lines = [json.loads(line) for line in invoke("up", file, "--yes", "--log-format", "json").stderr.splitlines()]
 
     assert "node prod-web-1 [old] was not empty after 900 s: removed all the same\n" in plain

@@ -15,7 +15,7 @@ from bootstrap.cli.show.progress import Progress
 from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event, NodeProgress, Note
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Action, Change
-from tests.cli.fake_session import Thing, World
+from tests.cli.show.things import Thing
 
 
 def picture(live: Live) -> str:
@@ -34,7 +34,7 @@ def create_display() -> tuple[Live, Run, io.StringIO, list[float]]:
     return Live(run, console, lambda: now[0]), run, screen, now
 
 
-CHANGE = Change(Action.CREATE, Thing("prod-web-1", world=World()))
+CHANGE = Change(Action.CREATE, Thing("prod-web-1"))
 
 
 def test_a_running_change_is_shown_with_its_time() -> None:
@@ -125,7 +125,7 @@ def shown(output: str) -> list[str]:
 
 def stage(names: range) -> list[Event]:
     """Changes that all start and then all end, with booting machines in between."""
-    changes = [Change(Action.CREATE, Thing(f"prod-web-{number}", world=World())) for number in names]
+    changes = [Change(Action.CREATE, Thing(f"prod-web-{number}")) for number in names]
     steps = [NodeProgress(f"prod-web-{number}", "boot", 1.0) for number in names]
     return [*map(ChangeStarted, changes), *steps, *(ChangeDone(one, 1.0) for one in changes)]
 

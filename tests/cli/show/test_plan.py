@@ -12,9 +12,7 @@ from bootstrap.cli.show.tables import cut
 from bootstrap.model.cluster import Availability
 from bootstrap.model.resource import Action, Change, FieldChange, Plan
 from bootstrap.model.secret import Secret
-from tests.cli.fake_session import Thing, World
-
-WORLD = World()
+from tests.cli.show.things import Thing
 
 
 def drawn(plan: Plan, *, every: bool = False) -> str:
@@ -23,7 +21,7 @@ def drawn(plan: Plan, *, every: bool = False) -> str:
 
 def creates(count: int) -> Plan:
     fields = (FieldChange("image", None, "debian-13"),)
-    hosts = [Thing(f"prod-web-{number}", world=WORLD) for number in range(count)]
+    hosts = [Thing(f"prod-web-{number}") for number in range(count)]
     return Plan("prod", tuple(Change(Action.CREATE, host, None, fields) for host in hosts))
 
 
@@ -44,7 +42,7 @@ def test_up_to_three_changes_have_a_line_each() -> None:
 
 def test_updates_are_grouped_only_if_their_fields_are_equal() -> None:
     fields = (FieldChange("labels", {"a": "1", "b": "2"}, {"a": "1", "b": "3"}),)
-    hosts = [Thing(f"prod-web-{number}", world=WORLD) for number in range(5)]
+    hosts = [Thing(f"prod-web-{number}") for number in range(5)]
     alike = tuple(Change(Action.UPDATE, host, host, fields) for host in hosts)
     other = Change(Action.UPDATE, hosts[0], hosts[0], (FieldChange("engine", "1", "2"),))
     text = drawn(Plan("prod", (*alike, other)))
@@ -81,7 +79,7 @@ def test_only_the_different_values_of_a_mapping_are_shown() -> None:
     """Only values that differ are shown, at any depth, with their dotted name."""
     old = {"web": {"labels": {"tier": "web"}, "availability": "active"}, "old": {"labels": {}, "size": 1}}
     new = {"web": {"labels": {"tier": "front"}, "availability": "active"}}
-    host = Thing("prod", world=WORLD)
+    host = Thing("prod")
     fields = (FieldChange("pools", old, new), FieldChange("timers", None, {}))
     lines = [line.strip() for line in drawn(Plan("prod", (Change(Action.UPDATE, host, host, fields),))).splitlines()]
 
@@ -99,7 +97,7 @@ class Digested(Thing):
 
 def test_a_changed_digest_is_shown_as_changed() -> None:
     """Text shows "changed" instead of two digests; JSON has both."""
-    host = Digested("prod-pool-web", world=WORLD)
+    host = Digested("prod-pool-web")
     known = FieldChange("settings.daemon", {"debug": True}, {"debug": True, "log-driver": "local"})
     fields = (FieldChange("settings", "9f86d081884c7d65", "60303ae22b998861"), known)
     change = Change(Action.CREATE, host, None, (FieldChange("settings", None, "60303ae22b998861"),))
