@@ -11,7 +11,18 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol import answers
-from bootstrap.agent.protocol.control import DESTROYED, BackupSettings, Change, Control, Replacement, exists
+from bootstrap.agent.protocol.control import (
+    DEFAULT_TIMERS,
+    DESTROYED,
+    BackupSettings,
+    Change,
+    Control,
+    PoolSettings,
+    Replacement,
+    ScalingRule,
+    exists,
+)
+from bootstrap.agent.protocol.documents import select_known
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.store import ControlStore
 from bootstrap.agent.store.control import new, swap
@@ -123,12 +134,22 @@ def _spreading_rule(pool: Pool) -> dict[str, bool]:
 
 
 def existing_fields(current: Control) -> dict[str, Any]:
-    """The same fields, read from an existing control object."""
+    """The same fields, read from an existing control object. Keys of later releases are no change in a plan."""
     return {
-        "managers_target": current["managers_target"], "pools": current["pools"], "timers": current["timers"],
-        "rotate_every": current["rotate_every"], "surge": current["surge"], "backup": current["backup"],
-        "registry_account": current.get("registry_account"), "registry_fallback": current["registry_fallback"],
-    }  # fmt: skip
+        "managers_target": current["managers_target"],
+        "pools": {name: _select_known_settings(pool) for name, pool in current["pools"].items()},
+        "timers": {name: seconds for name, seconds in current["timers"].items() if name in DEFAULT_TIMERS},
+        "rotate_every": current["rotate_every"],
+        "surge": current["surge"],
+        "backup": current["backup"] and select_known(current["backup"], BackupSettings),
+        "registry_account": current.get("registry_account"),
+        "registry_fallback": current["registry_fallback"],
+    }
+
+
+def _select_known_settings(pool: PoolSettings) -> dict[str, Any]:
+    scale = {"scale": select_known(pool["scale"], ScalingRule)} if pool.get("scale") else {}
+    return {**select_known(pool, PoolSettings), **scale}
 
 
 def read(store: ControlStore, cluster: str, advice: str = STORE_HINT) -> Control | None:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar, Self, cast
 
 from bootstrap.agent.protocol import report, verbs
 from bootstrap.agent.protocol.config import needs_restart
@@ -37,22 +37,24 @@ MIN_GOOD_CHECKS = 3  # consecutive successful checks
 
 @dataclass(frozen=True)
 class SwarmOptions(OnlyUpdated):
-    """The options that can be changed later: autolock, and the lifetime of certificates in seconds.
+    """The options that can be changed later: a field for each key of `report.SwarmOptions`. None if the agent lacks it.
 
     `depends` has the managers' hosts, which get the commands that store the unlock key.
     """
 
     kind: ClassVar[str] = "swarm"
 
-    autolock: bool
-    cert_expiry: int
+    autolock: bool | None = None
+    cert_expiry: int | None = None  # seconds
     agent: Agent = field(compare=False, repr=False, kw_only=True)
 
     def update(self, old: Self) -> None:
         """Apply the options. If the unlock key cannot be stored, autolock stays off and BootstrapError is raised."""
         del old
-        document: report.SwarmOptions = {"autolock": self.autolock, "cert_expiry": self.cert_expiry}
-        self.agent.call(verbs.CONFIGURE_SWARM, document=document, timeout=OPTIONS_TIMEOUT)
+        values = {
+            key: value for key in report.SwarmOptions.__annotations__ if (value := getattr(self, key)) is not None
+        }
+        self.agent.call(verbs.CONFIGURE_SWARM, document=cast("report.SwarmOptions", values), timeout=OPTIONS_TIMEOUT)
 
 
 def changed_options(
@@ -62,11 +64,12 @@ def changed_options(
 
     Both lists are empty if the manager has an older agent, which cannot change them.
     """
-    present: Mapping[str, Any] | None = view.swarm["options"]
+    present: Mapping[str, Any] | None = view.swarm["options"]  # `parse_report` has removed the keys of later agents
     if present is None:
         return [], []
     existing = SwarmOptions(cluster.name, **present, agent=leader, depends=depends)
-    chosen: dict[str, Any] = {name: getattr(cluster.swarm, name) for name in cluster.swarm.chosen & present.keys()}
+    keys = cluster.swarm.chosen & report.SwarmOptions.__annotations__.keys()
+    chosen: dict[str, Any] = {key: getattr(cluster.swarm, key) for key in keys}
     return [replace(existing, **chosen)], [existing]
 
 

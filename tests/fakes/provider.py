@@ -13,9 +13,10 @@ from typing import Any, ClassVar, Self
 from bootstrap.agent import guard
 from bootstrap.agent.leader import duties
 from bootstrap.agent.protocol.control import Change, Control, parse_control, stored_form
+from bootstrap.agent.swarm.options import read_options, with_options
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.lab.records import GroupRecord
-from bootstrap.model.cluster import FIXED_SETTINGS, Cluster, Role, SwarmSettings
+from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.finding import Finding, ok
 from bootstrap.model.resource import Outdated, Resource
 from bootstrap.providers.base import Instance, LockInfo, SshTarget
@@ -23,6 +24,7 @@ from bootstrap.providers.local.group import Slot, all_slots, at_places, refilled
 from bootstrap.remote.runner import Result, Terminal
 from bootstrap.swarm.containers import LIST_COMMAND
 from bootstrap.userdata.agent_zip import agent_version
+from tests.fakes.agent import real_status
 from tests.fakes.report import report
 
 ONE_AT_A_TIME = threading.RLock()  # for changes of a world, because the steps of a plan run in parallel
@@ -37,10 +39,10 @@ class World:
     networks: dict[str, dict[str, Any]] = field(default_factory=dict)
     stacks: dict[str, dict[str, Any]] = field(default_factory=dict)
     nodes: dict[str, dict[str, Any]] = field(default_factory=dict)
-    options: dict[str, Any] = field(default_factory=lambda: {"autolock": False, "cert_expiry": 7776000})
-    fixed: dict[str, Any] = field(
-        default_factory=lambda: {key: getattr(SwarmSettings(), key) for key in FIXED_SETTINGS}
-    )
+    spec: dict[str, Any] = field(
+        default_factory=lambda: with_options({}, real_status()["swarm"]["options"])
+    )  # of the swarm
+    fixed: dict[str, Any] = field(default_factory=lambda: real_status()["swarm"]["fixed"])
     services: list[dict[str, Any]] = field(default_factory=list)  # those with ports or networks
     volumes: dict[str, dict[str, list[str]]] = field(default_factory=dict)  # by hostname and service
     tasks: dict[str, int] = field(default_factory=dict)  # by hostname; they move to any other node
@@ -76,6 +78,14 @@ class World:
     agents: dict[str, list[str]] = field(default_factory=dict)
     workload: Callable[[], Any] = lambda: {"version": "1", "health": "1", "services": [], "nodes": {}}
     now: Callable[[], float | None] = lambda: None  # the managers' time
+
+    @property
+    def options(self) -> dict[str, Any]:
+        return read_options(self.spec)
+
+    @options.setter
+    def options(self, wanted: Mapping[str, Any]) -> None:
+        self.spec = with_options(self.spec, wanted)
 
     def switch_on(self, slot: Slot) -> None:
         """Boot the machine, which then joins."""
@@ -235,7 +245,7 @@ class FakeRunner:
             return world.workload()
         if verb == "configure-swarm":
             world.options = document
-            return document
+            return world.options
         if verb == "mounted":
             return describe_mounted(world.volumes)
         if verb in {"interruptions", "await-tasks", "spread", "failed-tasks", "grace-periods"}:

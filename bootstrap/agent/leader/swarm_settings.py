@@ -14,6 +14,7 @@ from bootstrap.agent.protocol.answers import CaRotation
 from bootstrap.agent.protocol.report import FixedSettings, SwarmOptions
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import named_instances
+from bootstrap.agent.swarm.options import SPEC_FIELDS, read_options
 from bootstrap.agent.this_node import observe
 
 from .tokens import ROLES, publish
@@ -23,12 +24,7 @@ _MAX_TRIES = 5
 
 def options(swarm: dict[str, Any]) -> SwarmOptions:
     """The settings that can be changed, from the answer of GET /swarm."""
-    spec = swarm.get("Spec") or {}
-    expiry = (spec.get("CAConfig") or {}).get("NodeCertExpiry") or 0
-    return {
-        "autolock": bool((spec.get("EncryptionConfig") or {}).get("AutoLockManagers")),
-        "cert_expiry": int(expiry) // 1_000_000_000,
-    }
+    return read_options(swarm.get("Spec") or {})
 
 
 def fixed(swarm: dict[str, Any]) -> FixedSettings:
@@ -41,21 +37,23 @@ def fixed(swarm: dict[str, Any]) -> FixedSettings:
 
 
 def configure(context: Context, document: Any) -> SwarmOptions:
-    """Apply the options, and store the unlock key. If that fails, autolock is turned off again."""
-    if not isinstance(document, dict) or set(document) != {"autolock", "cert_expiry"}:
+    """Apply the options, and store the unlock key. If that fails, autolock is turned off again.
+
+    An older command line does not send the options that were added after it. They stay as they are.
+    """
+    if not isinstance(document, dict) or not {"autolock", "cert_expiry"} <= set(document) <= set(SPEC_FIELDS):
         raise AgentError('stdin is not {"autolock": …, "cert_expiry": …}', code="usage")
-    wanted = SwarmOptions(autolock=document["autolock"], cert_expiry=document["cert_expiry"])
     own_id = _find_own_id(context)
-    turned_on = wanted["autolock"] and not options(context.engine.swarm())["autolock"]
+    turned_on = document["autolock"] and not options(context.engine.swarm())["autolock"]
     reach("swarm.configure")
-    enter.apply_spec(context, wanted)
+    enter.apply_spec(context, document)
     reach("swarm.configured")
     try:
         _publish(context, own_id)
     except RETRYABLE as error:
         if not turned_on:
             raise
-        enter.apply_spec(context, {**wanted, "autolock": False})
+        enter.apply_spec(context, {**document, "autolock": False})
         what = f"autolock stays off, because the unlock key cannot be stored: {explain(error)}"
         raise AgentError(what, where=getattr(error, "where", ""), code="key_not_stored",
                          fix="correct this, then run the same command again") from None  # fmt: skip

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from bootstrap.agent import this_node
@@ -14,11 +14,12 @@ from bootstrap.agent.errors import AgentError, log
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.control import Control, RaftMember, SecretPointer
 from bootstrap.agent.protocol.names import JOIN_TOKEN, RAFT_PORT, UNLOCK_KEY
-from bootstrap.agent.protocol.report import FixedSettings, SwarmOptions
+from bootstrap.agent.protocol.report import FixedSettings
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.store import StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
+from bootstrap.agent.swarm.options import with_options
 from bootstrap.agent.this_node import Local, fingerprint, root_digest
 
 _MAX_TRIES = 5
@@ -40,7 +41,7 @@ def init(context: Context, control: Control, me: Machine) -> None:
         "SubnetSize": wanted["subnet_size"],
         "ForceNewCluster": False,
         "Availability": context.config["availability"],
-        "Spec": _with_settings({}, wanted),
+        "Spec": with_options({}, wanted),
     }
     log(f"swarm init on {me.address}")
     reach("form.init")
@@ -99,7 +100,7 @@ def _publish(context: Context, control: Control, me: Machine, local: Local) -> N
     log(f"published swarm {swarm['ID']} in epoch {epoch}")
 
 
-def apply_spec(context: Context, wanted: SwarmOptions) -> None:
+def apply_spec(context: Context, wanted: Mapping[str, Any]) -> None:
     """Apply the settings that can be changed, and verify them.
 
     The spec is written even if it is already right, because only a write makes the engine check that it has its CA key.
@@ -107,7 +108,7 @@ def apply_spec(context: Context, wanted: SwarmOptions) -> None:
     written = False
     for _ in range(_MAX_TRIES):
         swarm = context.engine.swarm()
-        spec = _with_settings(swarm["Spec"], wanted)
+        spec = with_options(swarm["Spec"], wanted)
         if written and spec == swarm["Spec"]:
             return
         try:
@@ -158,13 +159,6 @@ def write_secrets(
 def _has_fixed_settings(swarm: dict[str, Any], wanted: FixedSettings) -> bool:
     born = (swarm.get("DefaultAddrPool"), swarm.get("SubnetSize"), swarm.get("DataPathPort"))
     return born == ([wanted["address_pool"]], wanted["subnet_size"], wanted["data_path_port"])
-
-
-def _with_settings(spec: dict[str, Any], wanted: SwarmOptions) -> dict[str, Any]:
-    expiry = int(wanted["cert_expiry"]) * 1_000_000_000
-    ca = {**(spec.get("CAConfig") or {}), "NodeCertExpiry": expiry}
-    lock = {**(spec.get("EncryptionConfig") or {}), "AutoLockManagers": bool(wanted["autolock"])}
-    return {**spec, "CAConfig": ca, "EncryptionConfig": lock}
 
 
 class Refusal(AgentError):  # noqa: N818 - reads as what it is

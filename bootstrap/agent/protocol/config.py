@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypedDict
 
-from .report import FixedSettings, SwarmOptions
+from .report import FixedSettings
 
 if TYPE_CHECKING:
     from typing import NotRequired
@@ -33,8 +33,11 @@ class AgentConfig(TypedDict):
     identity: NotRequired[str]  # the role or service account that its containers get
 
 
-class SwarmSettings(FixedSettings, SwarmOptions):
-    """All settings of a swarm."""
+class SwarmSettings(FixedSettings):
+    """What a swarm needs at its creation. `up` sets all other options afterwards, so they make no machine outdated."""
+
+    autolock: bool
+    cert_expiry: int  # seconds
 
 
 class CleanupLimits(TypedDict):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from typing import Any
 
 
@@ -13,3 +14,11 @@ def parse_object(text: str | bytes | None) -> dict[str, Any] | None:
     except ValueError:
         return None
     return document if isinstance(document, dict) else None
+
+
+def select_known(document: Mapping[str, Any], form: type) -> dict[str, Any]:
+    """The keys of the TypedDict or dataclass `form`, without those that a later release has added.
+
+    Use it before a document of the other program is compared as a whole, or becomes the arguments of a call.
+    """
+    return {key: value for key, value in document.items() if key in form.__annotations__}

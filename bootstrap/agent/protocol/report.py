@@ -6,8 +6,11 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
 
 from .alerts import AlertsReport
+from .alerts import Summary as AlertsSummary
 from .backups import BackupsReport
+from .backups import Summary as BackupsSummary
 from .control import Control, parse_control
+from .documents import select_known
 from .machine import MachineState, StalledLoop
 from .names import recorded_versions
 from .releases import ReleaseStatus
@@ -101,7 +104,7 @@ class Trouble(TypedDict):
 
 
 class SwarmOptions(TypedDict):
-    """The settings of a swarm that can be changed."""
+    """The settings of a swarm that can be changed. An older agent lacks the keys that were added after it."""
 
     autolock: bool
     cert_expiry: int  # seconds
@@ -265,22 +268,29 @@ def _parse_swarm(swarm: Mapping[str, Any]) -> dict[str, Any]:
         {**unset, "docker_hostname": node.get("hostname", ""), "agents": recorded_versions(node["labels"]), **node}
         for node in swarm["nodes"]
     ]
-    defaults: dict[str, Any] = {"options": None, "fixed": None, "moving": [], "counts": None}
+    defaults: dict[str, Any] = {"fixed": None, "moving": [], "counts": None}
     stacks = [_parse_stack(stack) for stack in swarm["stacks"]]
+    backups = _with_known_summary(swarm.get("backups"), BackupsSummary)
     machines = {node: {"disk_contents": [], **state} for node, state in swarm.get("machines", {}).items()}
     return {
         "changed_at": None,
-        "alerts": None,
         "troubles": {},
         "loops": {},
         **defaults,
         **swarm,
         "nodes": nodes,
-        "backups": swarm.get("backups") and {"aborted": [], "moving": {}, **swarm["backups"]},
+        "options": swarm.get("options") and select_known(swarm["options"], SwarmOptions),
+        "alerts": _with_known_summary(swarm.get("alerts"), AlertsSummary),
+        "backups": backups and {"aborted": [], "moving": {}, **backups},
         "stacks": stacks,
         "services": [{"nodes": [], **service} for service in swarm.get("services", ())],
         "machines": machines,
     }
+
+
+def _with_known_summary(report: dict[str, Any] | None, form: type) -> dict[str, Any] | None:
+    """Plans compare a summary as a whole."""
+    return {**report, "summary": select_known(report["summary"], form)} if report and "summary" in report else report
 
 
 # For tasks of which nothing is known.

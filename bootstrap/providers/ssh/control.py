@@ -214,10 +214,12 @@ def machine_records(cluster: Cluster, fleet: Fleet, state: FleetState) -> Iterat
         known = state.machines.get(machine, {})
         rest: HostRecord = known.copy() if known else {"unproven_network": {}}
         rest.pop("disk", None)
-        yield machine, known if host.facts is None else rest | _make_record(cluster, fleet, host)
+        yield machine, known if host.facts is None else rest | _make_record(cluster, fleet, host, known)
 
 
-def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> HostRecord:
+def _make_record(cluster: Cluster, fleet: Fleet, host: HostState, known: HostRecord) -> HostRecord:
+    """Keys that a later release has added to the `known` record stay, so they are no change in a plan."""
+    login = {key: getattr(host.listed, key) for key in ("address", "user", "port", "host_key")}
     pool, own = pool_of(cluster, host), host.listed.availability
     disk: HostRecord = {"disk": host.name} if pool.data else {}
     return {
@@ -230,7 +232,7 @@ def _make_record(cluster: Cluster, fleet: Fleet, host: HostState) -> HostRecord:
         "state": "running",
         "labels": {key: value for key, value in host.listed.labels.items() if pool.labels.get(key) != value},
         "availability": str(own) if own not in {None, pool.availability} else None,
-        "ssh": {key: getattr(host.listed, key) for key in ("address", "user", "port", "host_key")},
+        "ssh": {**known.get("ssh", {}), **login},
         **disk,
     }
 

@@ -17,6 +17,7 @@ from typing import cast
 
 from bootstrap.agent.guard import majority
 from bootstrap.agent.protocol.control import NO_CONTROL, Control, HostRecord, exists
+from bootstrap.agent.protocol.documents import select_known
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.protocol.requests import Invitation
 from bootstrap.errors import BootstrapError
@@ -350,7 +351,7 @@ class Fleet:
                 yield HostState(host.name or host.address, pool.name, pool.role, host.zone or "", target, host)
 
     def _recorded(self, machine: str, record: HostRecord) -> HostState:
-        target = self.ssh_targets.resolve(Host(**record["ssh"]))
+        target = self.ssh_targets.resolve(Host(**select_known(record["ssh"], Host)))
         role = Role(record["role"])
         return HostState(record["hostname"], record["pool"], role, record["zone"], target, recorded=machine)
 

@@ -20,12 +20,13 @@ from bootstrap.model.cluster import Host, Role
 from bootstrap.model.secret import Secret
 from bootstrap.providers.base import SshTarget
 from bootstrap.providers.control import change
-from bootstrap.providers.ssh.control import FleetStore, create_control
+from bootstrap.providers.ssh.control import FleetStore, create_control, machine_records
 from bootstrap.providers.ssh.fleet import Fleet
 from bootstrap.providers.ssh.swarm_status import STATUS_COMMAND
 from bootstrap.remote.runner import Result
 from bootstrap.remote.ssh import SudoPasswordError
 from tests.fakes.cluster import cluster
+from tests.fakes.later import UNKNOWN
 from tests.fakes.report import report
 from tests.providers.ssh.answers import Answers, seen
 
@@ -332,3 +333,17 @@ def test_a_manager_that_has_moved_to_another_cluster_is_not_asked(
     monkeypatch.setattr(fleet, "runner", partial(Answers, run))
     fleet.inspect()
     assert FleetStore(fleet).read() == (parse_control(world.formed), 10)
+
+
+def test_keys_that_a_later_release_adds_to_the_records_of_hosts_are_no_change(fleet: Fleet, world: World) -> None:
+    world.formed = {"uid": "u1", "phase": "FORMED"}
+    records = dict(machine_records(fleet.cluster, fleet, fleet.inspect()))
+    later = {key: {**record, UNKNOWN: 1, "ssh": {**record["ssh"], UNKNOWN: 1}} for key, record in records.items()}
+    removed = {**later["m10.0.0.3"], "hostname": "old", "ssh": {"address": "10.0.0.4", UNKNOWN: 1}}
+    world.formed["machines"] = {**later, "m10.0.0.4": removed}
+    fleet.forget()
+
+    state = fleet.inspect()
+
+    assert dict(machine_records(fleet.cluster, fleet, state)) == later
+    assert "10.0.0.4" in {host.target.address for host in state.hosts}
