@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator
 from functools import cache
@@ -8,16 +7,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from jsonschema import Draft202012Validator
 from ruamel.yaml import YAML
 
 from bootstrap import inventory
+from bootstrap.cli.root import root
+from bootstrap.cli.run import Run
 from bootstrap.inventory.providers import NAMES
 from bootstrap.inventory.schema.blocks import convert
 from bootstrap.inventory.schema.document import SwarmBlock, TokensBlock
 from bootstrap.inventory.schema.groups import PoolBlock, TimeoutsBlock
 from bootstrap.model.cluster import Cluster, Pool, SwarmSettings, Timeouts
-from tests.inventory.cases import EXAMPLES, HERE, cases, examples
+from tests.inventory.cases import HERE, cases, examples
 
 
 @cache
@@ -62,11 +64,8 @@ def test_every_default_is_a_valid_value():
     assert [path for path, one in valid.items() if not one] == []
 
 
-def test_the_published_schema_is_current():
-    """To update it: `bootstrap schema > inventories/bootstrap.schema.json`."""
-    published = json.loads((EXAMPLES / "bootstrap.schema.json").read_text(encoding="utf-8"))
-
-    assert published == inventory.json_schema()
+def test_the_published_schema_is_current(golden):
+    golden("../../inventories/bootstrap.schema.json", CliRunner().invoke(root, ["schema"], obj=Run()).stdout)
 
 
 @pytest.mark.parametrize("path", [*examples(), *(case.path for case in cases("valid"))], ids=lambda path: path.stem)
