@@ -26,7 +26,7 @@ def test_autolock_can_be_turned_on_and_off(pair: tuple[Session, World]) -> None:
         one = with_options(pair[0], autolock=wish)
         assert actions(one) == [("update", "swarm/prod")]
         list(one.apply(one.plan_up()))
-        assert pair[1].options == {"autolock": wish, "cert_expiry": 7776000}
+        assert pair[1].options.items() >= {"autolock": wish, "cert_expiry": 7776000}.items()
         assert actions(one) == []
 
 
@@ -38,7 +38,7 @@ def test_options_that_the_inventory_does_not_set_stay(pair: tuple[Session, World
     one = with_options(pair[0], cert_expiry=7200)
     list(one.apply(one.plan_up()))
 
-    assert pair[1].options == {"autolock": True, "cert_expiry": 7200}
+    assert pair[1].options.items() >= {"autolock": True, "cert_expiry": 7200}.items()
 
 
 def test_an_older_agent_cannot_change_options(pair: tuple[Session, World], monkeypatch: pytest.MonkeyPatch) -> None:

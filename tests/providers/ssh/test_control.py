@@ -335,7 +335,11 @@ def test_a_manager_that_has_moved_to_another_cluster_is_not_asked(
     assert FleetStore(fleet).read() == (parse_control(world.formed), 10)
 
 
-def test_keys_that_a_later_release_adds_to_the_records_of_hosts_are_no_change(fleet: Fleet, world: World) -> None:
+def test_keys_that_a_later_release_adds_to_the_records_of_hosts_are_no_change(
+    fleet: Fleet, world: World, monkeypatch
+) -> None:
+    for name in ("choose_address", "choose_data_path"):  # these hosts report no interfaces
+        monkeypatch.setattr(f"bootstrap.providers.ssh.control.{name}", lambda _, host: host.target.address)
     world.formed = {"uid": "u1", "phase": "FORMED"}
     records = dict(machine_records(fleet.cluster, fleet, fleet.inspect()))
     later = {key: {**record, UNKNOWN: 1, "ssh": {**record["ssh"], UNKNOWN: 1}} for key, record in records.items()}
