@@ -339,7 +339,7 @@ def test_keys_that_a_later_release_adds_to_the_records_of_hosts_are_no_change(
     fleet: Fleet, world: World, monkeypatch
 ) -> None:
     for name in ("choose_address", "choose_data_path"):  # these hosts report no interfaces
-        monkeypatch.setattr(f"bootstrap.providers.ssh.control.{name}", lambda _, host: host.target.address)
+        monkeypatch.setattr(f"bootstrap.providers.ssh.control.{name}", lambda _, host: host.ssh_target.address)
     world.formed = {"uid": "u1", "phase": "FORMED"}
     records = dict(machine_records(fleet.cluster, fleet, fleet.inspect()))
     later = {key: {**record, UNKNOWN: 1, "ssh": {**record["ssh"], UNKNOWN: 1}} for key, record in records.items()}
@@ -350,4 +350,4 @@ def test_keys_that_a_later_release_adds_to_the_records_of_hosts_are_no_change(
     state = fleet.inspect()
 
     assert dict(machine_records(fleet.cluster, fleet, state)) == later
-    assert "10.0.0.4" in {host.target.address for host in state.hosts}
+    assert "10.0.0.4" in {host.ssh_target.address for host in state.hosts}
