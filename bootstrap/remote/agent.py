@@ -8,6 +8,7 @@
 from __future__ import annotations
 
 import json
+import re
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -25,6 +26,7 @@ from bootstrap.userdata.agent_zip import agent_version, agent_zipapp
 AGENT_COMMAND = ("python3", "-IS", AGENT_PROGRAM)
 STATUS_COMMAND = (*AGENT_COMMAND, verbs.STATUS, "--json")
 _PYTHON = ("python3", "-I", "-c")
+_INNER_IMPORTS = re.compile(r"^from (?:__future__|\.\w+) import (?:\([^)]*\)|.*)\n", re.MULTILINE)
 STATUS_TIMEOUT = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
 ANSWER_MARGIN = 150.0  # seconds that an agent may need in addition to its timeout, such as for an election
 FAILURE_HINT = "run the same command again; if it fails again, `bootstrap logs FILE NODE` shows the agent's log"
@@ -136,12 +138,21 @@ def parse_answer(result: Result) -> dict[str, Any] | None:
 
 
 def run_script(runner: Runner, path: str, *arguments: str, timeout: float) -> Result:
-    """Run a file of this package that imports only the standard library, such as `core/doctor/probe.py`.
+    """Run a file or folder of this package that imports only the standard library, such as `core/doctor/probe`.
 
     It is not sent through stdin: on some clouds that needs the store and the agent.
     """
-    script = resources.files("bootstrap").joinpath(path).read_text(encoding="utf-8")
-    return runner.run([*_PYTHON, script, *arguments], timeout=timeout)
+    return runner.run([*_PYTHON, read_script(path), *arguments], timeout=timeout)
+
+
+def read_script(path: str) -> str:
+    """The text of a file, or the modules of a folder as one program, with `__main__.py` last."""
+    source = resources.files("bootstrap").joinpath(path)
+    if not source.is_dir():
+        return source.read_text(encoding="utf-8")
+    names = sorted(file.name for file in source.iterdir() if file.name.endswith(".py") and file.name[0] != "_")
+    texts = (source.joinpath(name).read_text(encoding="utf-8") for name in (*names, "__main__.py"))
+    return "from __future__ import annotations\n" + "".join(_INNER_IMPORTS.sub("", text) for text in texts)
 
 
 def ask_dockerd(runner: Runner, verb: str, settings: Mapping[str, Any] | None = None) -> Mapping[str, Any]:

@@ -5,22 +5,23 @@ import json
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from bootstrap.core.doctor import probe
 from bootstrap.core.doctor.checks import encrypts, examine
 from bootstrap.core.doctor.node_checks import bad_engine, findings
-from bootstrap.core.doctor.probing import Nodes, Probe, gather, probe_input
+from bootstrap.core.doctor.probe import __main__ as probe
+from bootstrap.core.doctor.probe import engine_api, names, system
+from bootstrap.core.doctor.probing import PROBE, Nodes, Probe, gather, probe_input
 from bootstrap.core.health.status import Survey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Network
 from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.finding import Outcome
 from bootstrap.providers.base import Fault
+from bootstrap.remote.agent import read_script
 from bootstrap.remote.runner import Result, Runner
 from bootstrap.swarm.view import View
 from tests.core.documents import MACHINES
@@ -43,7 +44,7 @@ def answer(name: str, **changed: Any) -> dict[str, Any]:
     return {
         "start": 100.0, "end": 104.0, "hostname": name, "machine_id": f"id-{name}", "mtu": 1500, "ingress_mtu": 1500, "agent": True,
         "disk": {"free": 50 << 30, "total": 100 << 30}, "engine": {"version": NEWEST_ENGINE, "error": ""},
-        "units": dict.fromkeys(probe.UNITS, "active"), "udp": packets(others),
+        "units": dict.fromkeys(system.UNITS, "active"), "udp": packets(others),
         "tcp": {one: {"7946": ""} for one in others}, **changed,
     }  # fmt: skip
 
@@ -82,7 +83,7 @@ def test_a_closed_port_for_reports_is_only_a_warning() -> None:
 
 BAD = [
     ({"agent": False}, "agent", Outcome.FAIL, "not installed"),
-    ({"units": {**dict.fromkeys(probe.UNITS, "active"), "docker.service": "failed"}}, "agent", Outcome.FAIL, "failed"),
+    ({"units": {**dict.fromkeys(system.UNITS, "active"), "docker.service": "failed"}}, "agent", Outcome.FAIL, "failed"),
     ({"engine": {"version": "", "error": "TimeoutError"}}, "engine", Outcome.FAIL, "TimeoutError"),
     ({"engine": {"version": "19.3.1", "error": ""}}, "engine", Outcome.WARN, "older"),
     ({"engine": {"version": "26.1.5+dfsg1", "error": ""}}, "engine", Outcome.WARN, "CVE-2026-115539"),
@@ -224,7 +225,7 @@ def test_the_probe_tests_the_ports_of_all_other_nodes() -> None:
 @pytest.mark.parametrize(("is_new", "pid", "is_asked"), [(True, "", False), (True, "77", True), (False, "", True)])
 def test_the_probe_does_not_start_the_engine_of_a_new_host(monkeypatch, is_new: bool, pid: str, is_asked: bool) -> None:
     asked = []
-    monkeypatch.setattr(probe, "ask", lambda path, *_: asked.append(path) or {})
+    monkeypatch.setattr(engine_api, "ask", lambda path, *_: asked.append(path) or {})
     monkeypatch.setattr(probe, "read", lambda path: pid if path == probe.PID_FILE else "")
     monkeypatch.setattr(probe, "units", dict)
     monkeypatch.setattr(probe, "has_ipsec", bool)
@@ -236,7 +237,7 @@ def test_the_probe_does_not_start_the_engine_of_a_new_host(monkeypatch, is_new: 
 
 def test_the_probe_uses_only_the_standard_library() -> None:
     """It runs on nodes with Python 3.9 and only the standard library."""
-    tree = ast.parse(Path(probe.__file__).read_text(encoding="utf-8"), feature_version=(3, 9))
+    tree = ast.parse(read_script(PROBE), feature_version=(3, 9))
     names = {alias.name for one in ast.walk(tree) if isinstance(one, ast.Import) for alias in one.names}
 
     assert not [one for one in names if one.startswith("bootstrap")]
@@ -291,7 +292,7 @@ FAULTS: dict[str, tuple[Fault, dict[str, Any]]] = {
             {"tcp": {one: {"7946": "no route to host"} for one in NAMES[1:]}, "udp": {}}),
     "full": (Fault("disk full", "its disk was filled", "bootstrap local heal FILE X", full=True),
              {"disk": {"free": 0, "total": 100}, "engine": {"version": "", "error": "TimeoutError"},
-              "units": {**dict.fromkeys(probe.UNITS, "active"), "docker.service": "failed"}}),
+              "units": {**dict.fromkeys(system.UNITS, "active"), "docker.service": "failed"}}),
 }  # fmt: skip
 
 
@@ -418,7 +419,7 @@ def test_a_name_that_is_lost_in_one_of_two_shared_networks_is_missing(
 ) -> None:
     addresses = {"front": "10.0.1.2", "back": "10.0.2.2"}
     links = {name: {"NetworkID": f"id-{name}", "IPAddress": address} for name, address in addresses.items()}
-    container = {"Id": "c", "Names": ["/web.1.x"], "Labels": {probe.SERVICE_LABEL: "web"}, "Created": 0}
+    container = {"Id": "c", "Names": ["/web.1.x"], "Labels": {engine_api.SERVICE_LABEL: "web"}, "Created": 0}
     networks = [{"Id": f"id-{name}", "Name": name} for name in addresses]
     lists = {"/networks": networks, "/containers/json": [{**container, "NetworkSettings": {"Networks": links}}]}
     (kept,) = addresses.keys() - {lost}
@@ -427,10 +428,10 @@ def test_a_name_that_is_lost_in_one_of_two_shared_networks_is_missing(
     def look_up(name: str, address: bytes) -> bool:
         return name in known and address in socket.inet_aton(addresses[kept])
 
-    monkeypatch.setattr(probe, "listed", lambda path, **_: lists[path])
-    monkeypatch.setattr(probe, "ask", lambda _: {"State": {"Pid": "self"}})
-    monkeypatch.setattr(probe, "ctypes", SimpleNamespace(CDLL=lambda _: SimpleNamespace(setns=lambda *_: 0)))
-    monkeypatch.setattr(probe, "look_up", look_up)
+    monkeypatch.setattr(engine_api, "listed", lambda path, **_: lists[path])
+    monkeypatch.setattr(names, "ask", lambda _: {"State": {"Pid": "self"}})
+    monkeypatch.setattr(names, "ctypes", SimpleNamespace(CDLL=lambda _: SimpleNamespace(setns=lambda *_: 0)))
+    monkeypatch.setattr(names, "look_up", look_up)
 
     missing = probe.find_missing([{**task, "inside": "c"} for task in probe.tasks()])
 
@@ -483,3 +484,16 @@ def test_esp_is_only_sent_for_encrypted_networks(place: str | None) -> None:
     view = View(report({"networks": [{"name": "own", "encrypted": place == "swarm"}]}), None)
 
     assert encrypts(spec, view) is bool(place)
+
+
+def test_the_joined_probe_defines_each_name_of_its_files_once() -> None:
+    script = read_script(PROBE)
+    body = ast.parse(script).body
+    defined = [node.name for node in body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
+    defined += [node.targets[0].id for node in body if isinstance(node, ast.Assign)]
+    joined = {"__name__": "joined"}
+
+    exec(script, joined)
+
+    assert len(defined) == len(set(defined))
+    assert {name for name in (*vars(probe), *vars(names)) if not name.startswith("__")} <= joined.keys()

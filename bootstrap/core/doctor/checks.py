@@ -1,6 +1,6 @@
 """The checks of `doctor`: this machine, the cluster, and every host that is or will become a node. Nothing is changed.
 
-The hosts run probe.py. Each check has an ID that scripts can rely on.
+The hosts run the folder `probe`. Each check has an ID that scripts can rely on.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from bootstrap.agent.health import shorten_list
 from bootstrap.model.finding import Finding, fail, ok
 
 MAX_LOOKUPS = 40  # tasks that one node looks up
-Task = Mapping[str, str]  # see `tasks` in probe.py
+Task = Mapping[str, str]  # see `tasks` in probe/engine_api.py
 # Inputs and answers by hostname.
 AskNodes = Callable[[Mapping[str, Mapping[str, Any]]], Mapping[str, Mapping[str, Any]]]
 

@@ -1,4 +1,4 @@
-"""Run probe.py on all machines at once, and collect their answers."""
+"""Run the probe on all machines at once, and collect their answers."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Result, Runner
 
-PROBE = "core/doctor/probe.py"
+PROBE = "core/doctor/probe"
 LISTEN_TIMEOUT = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
 PROBE_TIMEOUT = 60.0  # seconds for a probe, which starts on all nodes at once
 SLOW_ENGINE_TIMEOUT = 30.0  # seconds for an engine that was too slow for the first probe

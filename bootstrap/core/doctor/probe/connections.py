@@ -1,0 +1,61 @@
+"""Test the TCP ports of this node and of the others."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Collection
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from .system import read
+
+CONNECT_TIMEOUT = 2.0  # seconds
+TCP_LISTEN = "0A"  # a state in /proc/net/tcp
+
+
+def listen_on(port: int) -> list[socket.socket]:
+    """A socket on this port, or none if the port is in use."""
+    try:
+        return [socket.create_server(("", port), backlog=1024)]
+    except OSError:
+        return []
+
+
+def list_listening() -> list[int]:
+    """The TCP ports on which programs of this host listen."""
+    rows = (line.split() for name in ("tcp", "tcp6") for line in read(f"/proc/net/{name}").splitlines()[1:])
+    return sorted({int(row[1].rpartition(":")[2], 16) for row in rows if row[3] == TCP_LISTEN})
+
+
+def tcp(peers: dict[str, Any], end: float, starting: Collection[int] = ()) -> dict[str, dict[str, str]]:
+    """{name: {port: "" or the reason why it cannot be reached}}. Refused connections are retried until `end`."""
+    asked = [(name, peer["address"], port) for name, peer in peers.items() for port in peer["tcp"]]
+    reasons: dict[str, dict[str, str]] = {name: {} for name in peers}
+    with ThreadPoolExecutor(max_workers=32) as pool:
+        results = pool.map(lambda target: connect(target[1], target[2], end, starting), asked)
+        for (name, _, port), why in zip(asked, results):  # noqa: B905 - 3.9
+            reasons[name][str(port)] = why
+    return reasons
+
+
+def connect(address: str, port: int, end: float, starting: Collection[int] = ()) -> str:
+    """The reason why the port cannot be reached, or an empty string.
+
+    A refused connection is tried again until `end`, because the peer may start to listen later.
+    """
+    while True:
+        try:
+            socket.create_connection((address, port), timeout=CONNECT_TIMEOUT).close()
+        except ConnectionRefusedError as error:
+            if port in starting:
+                return ""
+            if time.monotonic() > end:
+                return str(error.strerror).lower()
+            time.sleep(0.25)
+        except socket.timeout:  # noqa: UP041 - another class before 3.10
+            return "no response"
+        except OSError as error:
+            return (error.strerror or type(error).__name__).lower()
+        else:
+            return ""

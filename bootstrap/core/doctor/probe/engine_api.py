@@ -1,0 +1,85 @@
+"""Ask the node's engine for its version, networks and tasks."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import socket
+import time
+from typing import Any
+from urllib.parse import quote
+
+ENGINE_TIMEOUT = 5.0
+MIN_TASK_AGE = 30  # seconds after which all nodes know the name of a new task
+MAX_TASKS = 30  # that a node reports
+SOCKET = "/var/run/docker.sock"
+MTU_OPTION = "com.docker.network.driver.mtu"
+SERVICE_LABEL = "com.docker.swarm.service.name"
+NO_ANSWER = (OSError, ValueError, http.client.HTTPException)
+
+
+def engine(seconds: float = ENGINE_TIMEOUT) -> dict[str, Any]:
+    """{"version", "error", "slow", "encrypts"}. Either the version or the error is empty.
+
+    `slow`: the engine has accepted the connection, but not answered in time. `encrypts`: it has an encrypted network.
+    """
+    try:
+        version = str(ask("/version", seconds).get("Version", ""))
+    except NO_ANSWER as error:
+        slow = isinstance(error, (socket.timeout, BlockingIOError))  # the second means that too many connections wait
+        why = f"no answer within {seconds:g} s" if slow else getattr(error, "strerror", None) or type(error).__name__
+        return {"version": "", "error": why, "slow": slow}
+    encrypts = any("encrypted" in (network.get("Options") or {}) for network in overlays())
+    return {"version": version, "error": "", "encrypts": encrypts}
+
+
+def overlays() -> list[dict[str, Any]]:
+    """The overlay networks that this node knows, except for `ingress`, which has no names."""
+    return [network for network in listed("/networks", driver=["overlay"]) if not network.get("Ingress")]
+
+
+def tasks() -> list[dict[str, str]]:
+    """[{"id", "name", "service", "network", "domain", "address"}]: a ready task of each service in each network.
+
+    `network` is the ID of the network, and `domain` its name.
+    """
+    networks, by_service = {network["Id"]: network["Name"] for network in overlays()}, {}
+    for container in listed("/containers/json", label=[SERVICE_LABEL], health=["healthy", "none"], status=["running"]):
+        name, service = container["Names"][0].lstrip("/"), container["Labels"][SERVICE_LABEL]
+        named = {"id": container["Id"], "name": name, "service": service}
+        settled = time.time() - container["Created"] >= MIN_TASK_AGE
+        links = container["NetworkSettings"]["Networks"].values() if settled else ()
+        for link in (link for link in links if link["NetworkID"] in networks and link["IPAddress"]):
+            place = {"network": link["NetworkID"], "domain": networks[link["NetworkID"]], "address": link["IPAddress"]}
+            by_service[named["service"], link["NetworkID"]] = {**named, **place}
+    return [by_service[key] for key in sorted(by_service)][:MAX_TASKS]
+
+
+def ingress_mtu() -> int:
+    """The MTU for which this node's engine has created `ingress`; 0 if it has not. Other overlay networks have the same."""
+    try:
+        network = ask("/networks/ingress")
+        return int((network.get("Options") or {}).get(MTU_OPTION, 1500)) if "Id" in network else 0
+    except NO_ANSWER:
+        return 0
+
+
+def listed(path: str, **filters: list[str]) -> list[dict[str, Any]]:
+    """The objects that match the filters; [] without an answer."""
+    try:
+        objects = ask(f"{path}?filters={quote(json.dumps(filters))}")
+    except NO_ANSWER:
+        return []
+    return objects if isinstance(objects, list) else []
+
+
+def ask(path: str, seconds: float = ENGINE_TIMEOUT) -> Any:
+    connection = http.client.HTTPConnection("docker", timeout=seconds)
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.settimeout(seconds)
+    try:
+        connection.sock.connect(SOCKET)
+        connection.request("GET", path)
+        return json.loads(connection.getresponse().read())
+    finally:
+        connection.close()

@@ -1,0 +1,120 @@
+"""Test whether UDP packets arrive, and how large they can be.
+
+The packets are VXLAN for a network that does not exist: a raw socket sees them behind the node's firewall, and then the
+kernel drops them. The nodes do not start at the same time. Each one sends until every other one has said that it needs
+nothing more, or until its time is over.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+import threading
+import time
+from contextlib import suppress
+from typing import Any
+
+from .esp import open_esp
+
+# Some networks drop only valid VXLAN (RFC 7348). Swarm counts the IDs of its networks up from 4096.
+VXLAN_HEADER = struct.pack("!II", 0x08000000, 0xFFB007 << 8)
+ETHERNET_HEADER = bytes.fromhex("02b007000001 02b007000002 88b5")  # local addresses, and a type for experiments
+MAGIC = VXLAN_HEADER + ETHERNET_HEADER + b"bootstrap-doctor "
+HEADER_BYTES = 28  # bytes of IP and UDP
+IP_MTU_DISCOVER = 10  # linux/in.h
+IP_PMTUDISC_PROBE = 3  # never fragment a packet, and ignore the known path MTU
+SEND_INTERVAL = 0.25  # between two packets to the same node
+QUICK_INTERVAL = 0.02  # the same when all are done
+LAST_ROUNDS = 3  # so that the others learn that this node needs nothing more, even if a packet is lost
+
+
+class Packets:
+    """The UDP packets between this node and the others.
+
+    `sizes` is {"PEER:PORT": size of the largest packet that arrived}, or None without the permission to listen. Each
+    packet says whether it has full size, whether its sender needs nothing more from the receiver, and whether it
+    follows an ESP packet. `sources` has the address from which each peer's packets to the data path's port come.
+    """
+
+    def __init__(self, request: dict[str, Any]) -> None:
+        self.sizes: dict[str, int] | None = {}
+        self.sources: dict[str, str] = {}
+        self._connected = False  # our TCP connections have been tried
+        self._progress = threading.Event()  # a stage has ended for all peers, so the next round need not wait
+        self.end = time.monotonic() + request["seconds"]
+        self._me, self._peers, self._ports = request["me"], request["peers"], request["udp"]
+        self._data_path_port = request["data_path_port"]
+        self._full: set[tuple[str, int]] = set()
+        self._content: set[str] = set()  # the nodes that need nothing more from us
+        self.esp = open_esp(request) if request["esp"] else {}
+
+    def receive(self) -> None:
+        try:
+            receiver = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP)
+        except OSError:
+            self.sizes = None
+            return
+        while True:  # until the process ends
+            packet, (source, _) = receiver.recvfrom(65535)
+            inside = packet[(packet[0] & 15) * 4 :]
+            if inside[8:].startswith(MAGIC):
+                name, _, marks = inside[8 + len(MAGIC) :].partition(b"\0")
+                peer, port = name.decode("utf-8", "replace"), struct.unpack("!H", inside[2:4])[0]
+                if port == self._data_path_port:
+                    self.sources[peer] = source
+                self._note(peer, port, len(packet), marks[:3])
+
+    def _note(self, peer: str, port: int, size: int, marks: bytes) -> None:
+        before = (len(self._full), len(self._content))
+        if self.sizes is not None:
+            self.sizes[f"{peer}:{port}"] = max(self.sizes.get(f"{peer}:{port}", 0), size)
+        if marks[:1] == b"1":
+            self._full.add((peer, port))
+        if marks[1:2] == b"1":
+            self._content.add(peer)
+        if marks[2:] == b"1" and peer in self.esp:
+            self.esp[peer].announced = True
+        if (len(self._full), len(self._content)) != before and len(self._full) >= len(self._peers) * len(self._ports):
+            self._progress.set()
+
+    def note_connected(self) -> None:
+        self._connected = True
+        self._progress.set()
+
+    def send(self, sizes: dict[str, int]) -> None:
+        """Send small packets, and full ones that must not be fragmented. `sizes` has our MTUs: {"address", "data_path"}."""
+        sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        sender.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
+        rounds = LAST_ROUNDS
+        while rounds and time.monotonic() < self.end:
+            rounds = rounds - 1 if self._is_done() else LAST_ROUNDS
+            for name, peer in self._peers.items():
+                sent_esp = name in self.esp and self.esp[name].advance()
+                for port in peer["udp"]:
+                    network = "data_path" if port == self._data_path_port else "address"
+                    for text in self._texts(name, sizes[network], sent_esp=sent_esp):
+                        # No route, or an earlier packet was refused. The peer reports that nothing arrived.
+                        with suppress(OSError):
+                            sender.sendto(text, (peer[network], port))
+            self._pause()
+        for link in self.esp.values():
+            link.close()
+
+    def _pause(self) -> None:
+        """The test of ESP counts its rounds, so they keep their length."""
+        time.sleep(SEND_INTERVAL if self.esp else QUICK_INTERVAL)
+        if not (self.esp or self._is_done()):
+            self._progress.wait(SEND_INTERVAL - QUICK_INTERVAL)
+            self._progress.clear()
+
+    def _texts(self, peer: str, size: int, *, sent_esp: bool) -> tuple[bytes, bytes]:
+        head, marks = MAGIC + self._me.encode(), b"%d%d" % (self._needs_nothing(peer), sent_esp)
+        return head + b"\x000" + marks, (head + b"\x001" + marks).ljust(size - HEADER_BYTES, b"\0")
+
+    def _needs_nothing(self, peer: str) -> bool:
+        heard = self.sizes is None or all((peer, port) in self._full for port in self._ports)
+        awaits_esp = peer in self.esp and self.esp[peer].arrives is None
+        return heard and not awaits_esp and self._connected
+
+    def _is_done(self) -> bool:
+        return self._content.issuperset(self._peers) and all(map(self._needs_nothing, self._peers))
