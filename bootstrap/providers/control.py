@@ -11,7 +11,18 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol import answers
-from bootstrap.agent.protocol.control import DESTROYED, BackupSettings, Change, Control, Replacement, exists
+from bootstrap.agent.protocol.control import (
+    DEFAULT_TIMERS,
+    DESTROYED,
+    BackupSettings,
+    Change,
+    Control,
+    PoolSettings,
+    Replacement,
+    ScalingRule,
+    exists,
+)
+from bootstrap.agent.protocol.documents import select_known
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.store import ControlStore
 from bootstrap.agent.store.control import new, swap
@@ -123,12 +134,22 @@ def _spreading_rule(pool: Pool) -> dict[str, bool]:
 
 
 def existing_fields(current: Control) -> dict[str, Any]:
-    """The same fields, read from an existing control object."""
+    """The same fields, read from an existing control object. Keys of later releases are no change in a plan."""
     return {
-        "managers_target": current["managers_target"], "pools": current["pools"], "timers": current["timers"],
-        "rotate_every": current["rotate_every"], "surge": current["surge"], "backup": current["backup"],
-        "registry_account": current.get("registry_account"), "registry_fallback": current["registry_fallback"],
-    }  # fmt: skip
+        "managers_target": current["managers_target"],
+        "pools": {name: _select_known_settings(pool) for name, pool in current["pools"].items()},
+        "timers": {name: seconds for name, seconds in current["timers"].items() if name in DEFAULT_TIMERS},
+        "rotate_every": current["rotate_every"],
+        "surge": current["surge"],
+        "backup": current["backup"] and select_known(current["backup"], BackupSettings),
+        "registry_account": current.get("registry_account"),
+        "registry_fallback": current["registry_fallback"],
+    }
+
+
+def _select_known_settings(pool: PoolSettings) -> dict[str, Any]:
+    scale = {"scale": select_known(pool["scale"], ScalingRule)} if pool.get("scale") else {}
+    return {**select_known(pool, PoolSettings), **scale}
 
 
 def read(store: ControlStore, cluster: str, advice: str = STORE_HINT) -> Control | None:
@@ -159,8 +180,8 @@ def change_existing(store: ControlStore, cluster: str, how: Change, advice: str 
 
 
 def describe_backup(content: bytes, where: str) -> answers.Backup:
-    """The description of a backup (bootstrap/agent/recovery/backup.py). BootstrapError if it is damaged."""
-    from bootstrap.agent.recovery.backup import unpack  # noqa: PLC0415 - rarely needed
+    """The description of a backup (bootstrap/agent/store/backup_file.py). BootstrapError if it is damaged."""
+    from bootstrap.agent.store.backup_file import unpack  # noqa: PLC0415 - rarely needed
 
     try:
         return unpack(content)[0]
@@ -170,7 +191,7 @@ def describe_backup(content: bytes, where: str) -> answers.Backup:
 
 def read_node_key(content: bytes) -> str:
     """The key of the node that made a backup. It is encrypted if the swarm was autolocked."""
-    from bootstrap.agent.recovery.backup import read_state, unpack  # noqa: PLC0415 - rarely needed
+    from bootstrap.agent.store.backup_file import read_state, unpack  # noqa: PLC0415 - rarely needed
 
     return read_state(unpack(content)[1], "certificates/swarm-node.key")
 

@@ -1,4 +1,4 @@
-"""Run probe.py on all machines at once, and collect their answers."""
+"""Run the probe on all machines at once, and collect their answers."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Any
 
 from bootstrap.agent.health.faults import advise_restart
+from bootstrap.agent.protocol.ipsec import TRY_IPSEC
 from bootstrap.agent.protocol.machine import REPORT_PORT
 from bootstrap.agent.protocol.names import GOSSIP_PORT, RAFT_PORT
 from bootstrap.agent.protocol.status import Status
@@ -21,9 +22,8 @@ from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import ask_dockerd, parse_answer, run_script
 from bootstrap.remote.background import ask_all
 from bootstrap.remote.runner import Result, Runner
-from bootstrap.swarm.network import TRY_IPSEC
 
-PROBE = "core/doctor/probe.py"
+PROBE = "core/doctor/probe"
 LISTEN_TIMEOUT = 12.0  # seconds for packets between the nodes; healthy nodes need less than two
 PROBE_TIMEOUT = 60.0  # seconds for a probe, which starts on all nodes at once
 SLOW_ENGINE_TIMEOUT = 30.0  # seconds for an engine that was too slow for the first probe
