@@ -166,13 +166,12 @@ class DataSurvey:
     def _list_anonymous(self) -> Iterator[Data]:
         """Databases of Compose projects, and of services that have a home or are about to get one."""
         nodes = {node["id"]: node for node in self.nodes}
-        projects = {stack.name for stack in (self.cluster.whole or self.cluster).stacks if stack.compose}
-        services = self.view.services if self.view else ()
-        stacks = {service["name"]: str(service["stack"]) for service in services if service["stack"] in projects}
+        reports = self.view.swarm["machines"] if self.view and self.is_guarded else {}
+        reported = {service for report in reports.values() for service in report.get("anonymous") or ()}
+        projects = sorted(stack.name for stack in (self.cluster.whole or self.cluster).stacks if stack.compose)
+        stacks = {service: stack for stack in projects for service in reported if service.startswith(f"{stack}_")}
         stacks |= {user["name"]: user["stack"] for user in self.mounted["users"] if self.list_protected(user)}
-        for key, service, _ in (
-            list_beside(stacks, self.view.swarm["machines"]) if self.view and self.is_guarded else ()
-        ):
+        for key, service, _ in list_beside(stacks, reports):
             if node := nodes.get(key):
                 yield Data(
                     f"{service}:anonymous",
