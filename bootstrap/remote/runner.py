@@ -89,14 +89,14 @@ class Streams(Protocol):
 
 @runtime_checkable
 class KeepsHistory(Protocol):
-    """A runner whose cloud keeps commands and their output, where others can read them."""
+    """A runner whose cloud keeps commands where others can read them."""
 
     def run_privately(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        """Like `run`, but the history gets neither the arguments nor readable output."""
+        """Like `run`, but the history gets no readable arguments."""
 
 
 def run_for_user(runner: Runner, argv: Sequence[str], timeout: float) -> Result:
-    """Run a command that the user has typed, whose arguments and output can contain secrets."""
+    """Run a command that the user has typed, whose arguments can contain secrets."""
     run = runner.run_privately if isinstance(runner, KeepsHistory) else runner.run
     return run(argv, timeout=timeout)
 

@@ -22,7 +22,7 @@ UPLOAD_HEADERS = {
     "content-type": "application/octet-stream",
     "x-amz-server-side-encryption": ENCRYPTED["ServerSideEncryption"],
 }
-WITHOUT_BUCKET = "`bootstrap ssh FILE NODE` without a command, and `bootstrap logs FILE NODE`, need no bucket"
+WITHOUT_BUCKET = "`ssh`, `exec` and `docker` need no bucket if their stdin is empty"
 
 
 @dataclass(frozen=True)

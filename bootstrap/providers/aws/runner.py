@@ -1,19 +1,18 @@
 """Runs commands on an instance through Systems Manager's Run Command, without an open port.
 
-AWS keeps each command and its output for 30 days, and all users with permission to list them can read both. So a user's
-command, and any command with stdin, goes through the cluster's bucket, and its output is encrypted: see
-bootstrap.agent.aws.relay. Our other commands are sent as they are, since they must also work without the bucket.
+AWS keeps each command and its output for 30 days, and all users with permission to list them can read both. So all output
+is encrypted, and so are the arguments of a user's command: see encryption.py. Only a command with stdin needs the cluster's
+bucket: see bootstrap.agent.aws.relay.
 """
 
 from __future__ import annotations
 
-import base64
 import gzip
 import io
 import json
 import logging
+import os
 import re
-import secrets
 import select
 import shlex
 import subprocess
@@ -25,9 +24,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from bootstrap.agent.aws.relay import NO_REQUEST, unpack_answer
+from bootstrap.agent.aws.relay import STARTED
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
+from bootstrap.providers.aws import encryption
 from bootstrap.providers.aws.handover import WITHOUT_BUCKET, Handover
 from bootstrap.remote.openssh import ignore_ctrl_c
 from bootstrap.remote.runner import SUDO, Result, format_command
@@ -35,8 +35,7 @@ from bootstrap.remote.runner import SUDO, Result, format_command
 DOCUMENT = "AWS-RunShellScript"
 MAX_REPLY_LENGTH = 20_000  # characters per reply: AWS truncates after 24,000
 MAX_PAGES = 3  # of a reply; a longer one is uploaded, which takes one command and some calls to S3
-RELAY_MARGIN = 60.0  # seconds in which a machine reads a request, and packs or uploads the answer
-KEY_BYTES = 32
+RELAY_MARGIN = 60.0  # seconds in which a machine reads a request, or uploads a reply
 TIMED_OUT = 124  # the exit code of `timeout`
 DELIVERY_TIMEOUT = 30  # seconds in which the machine must start the command: AWS's minimum
 POLL_INTERVALS = (0.1, 0.2, 0.4, 0.7, 1.0)  # seconds between polls; the last value repeats
@@ -51,23 +50,37 @@ FINAL_STATES = {
     "ExecutionTimedOut",
 }
 
-# The reply is compressed and begins with its length. What does not fit stays in the folder. The folder of a
-# cancelled call stays too, and is deleted by a later call. Its time is set ahead, so that no folder in use is deleted.
-SCRIPT = """\
+# The reply is a line with the exit code, the folder, the length and the encrypted password, and then the encrypted streams.
+# What does not fit stays in the folder. The folder of a cancelled call stays too, and is deleted by a later call. Its
+# time is set ahead, so that no folder in use is deleted. A process in the background may still be writing to `out`.
+SCRIPT = f"""\
 umask 077
-find /run -maxdepth 1 -name 'bootstrap-call.*' -mmin +10 -exec rm -rf {{}} +
+find /run -maxdepth 1 -name 'bootstrap-call.*' -mmin +10 -exec rm -rf {{{{}}}} +
+{{set_arguments}}
 folder=$(mktemp -d /run/bootstrap-call.XXXXXX) || exit 125
+echo {{key}} | base64 -d >"$folder/key"
+{encryption.NEW_PASSWORD} >"$folder/password" &&
+{encryption.WITH_PUBLIC_KEY} -inkey "$folder/key" -in "$folder/password" -out "$folder/encrypted" || exit 125
 touch "$folder/out" "$folder/err"
-touch -d "@$(($(date +%s) + {timeout:.0f}))" "$folder"
-timeout -k 5 {timeout:g} {command} </dev/null >"$folder/out" 2>"$folder/err"
+touch -d "@$(($(date +%s) + {{timeout:.0f}}))" "$folder"
+timeout -k 5 {{timeout:g}} "$@" </dev/null >"$folder/out" 2>"$folder/err"
 code=$?
-for name in out err; do gzip -c "$folder/$name" | base64 -w 0 >"$folder/$name.page"; done
-echo "$code $folder $(wc -c <"$folder/out.page") $(wc -c <"$folder/err.page")"
-cat "$folder/out.page" "$folder/err.page" | head -c {page}
-rm -f "$folder/out" "$folder/err"
-[ "$(cat "$folder/out.page" "$folder/err.page" | wc -c)" -gt {page} ] || rm -rf "$folder"
+size=$(wc -c <"$folder/out")
+(echo "$size"; head -c "$size" "$folder/out"; cat "$folder/err") |
+gzip | {encryption.CIPHER} -pass "file:$folder/password" | base64 -w 0 >"$folder/reply"
+length=$(wc -c <"$folder/reply")
+echo "$code $folder $length $(base64 -w 0 "$folder/encrypted")"
+head -c {{page}} "$folder/reply"
+rm -f "$folder/out" "$folder/err" "$folder/password"
+[ "$length" -gt {{page}} ] || rm -rf "$folder"
 """
-NEXT_PAGE = "touch -c {folder}; cat {folder}/out.page {folder}/err.page | tail -c +{start} | head -c {page}"
+# Prints the path and the content of a new file with a password.
+KEEP_PASSWORD = f'file=$(mktemp /run/bootstrap-call.XXXXXX) && echo "$file" && {encryption.NEW_PASSWORD} | tee "$file"'
+DECRYPT_ARGUMENTS = f"""\
+arguments=$(echo {{text}} | base64 -d | {encryption.CIPHER} -d -pass file:{{file}} | gzip -d) || exit 125
+rm {{file}}
+eval "set -- $arguments\""""
+NEXT_PAGE = "touch -c {folder}; tail -c +{start} {folder}/reply | head -c {page}"
 CLEAN_UP = "rm -rf {folder}"
 AWS_FAILURES = (254, 255)  # exit codes of `aws` after a refused call; version 1 has only the second one
 STDIN_TIMEOUT = 3.0  # seconds to wait for the first byte of the user's input
@@ -95,58 +108,63 @@ class SsmRunner:
 
     def start(self, argv: Sequence[str], timeout: float) -> None:
         """Start a command. `run` returns its result if it is called next with the same arguments."""
-        script = _script(argv, timeout)
+        script = _script(_set_arguments(argv), timeout)
         self._started = script, self._send(script, timeout)
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
         """Run `argv` and return its result, whatever the exit code. BootstrapError if it cannot run or times out."""
         if stdin:
-            return self.run_privately(argv, stdin=stdin, timeout=timeout)
-        return self._result(argv, timeout, *self._run_recorded(argv, argv, timeout))
+            return self._run_through_bucket(argv, stdin, timeout)
+        return self._result(argv, timeout, *self._run_command(_set_arguments(argv), argv, timeout))
 
     def run_privately(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        """Like `run`, but AWS's history gets neither the arguments nor readable output. This needs the bucket."""
-        key = secrets.token_bytes(KEY_BYTES)
-        request = {"argv": list(argv), "stdin": stdin, "timeout": timeout, "key": key.hex()}
-        with self.handover.request(request) as relay:
-            code, answer, errors = self._run_recorded(relay, argv, timeout + RELAY_MARGIN)
-        cause = errors.decode(errors="replace").strip() or f"exit code {code}"
-        if code == NO_REQUEST:
+        """Like `run`, but AWS's history gets no readable arguments. Without stdin, a first command gets their password."""
+        if stdin:
+            return self._run_through_bucket(argv, stdin, timeout)
+        _, kept, errors = self._run_command(_set_arguments(["sh", "-c", KEEP_PASSWORD]), argv, RELAY_MARGIN)
+        file, _, password = kept.strip().partition(b"\n")
+        if not password:
+            raise self._error(argv, f"did not run: {errors.decode(errors='replace').strip()}", "unreachable")
+        text = encryption.encrypt(password, os.fsencode(shlex.join(argv)))
+        decrypt = DECRYPT_ARGUMENTS.format(text=text, file=shlex.quote(file.decode()))
+        return self._result(argv, timeout, *self._run_command(decrypt, argv, timeout))
+
+    def _run_through_bucket(self, argv: Sequence[str], stdin: str, timeout: float) -> Result:
+        with self.handover.request({"argv": list(argv), "stdin": stdin, "timeout": timeout}) as relay:
+            code, stdout, stderr = self._run_command(_set_arguments(relay), argv, timeout + RELAY_MARGIN)
+        if not stdout.startswith(STARTED):
+            cause = stderr.decode(errors="replace").strip() or f"exit code {code}"
             what = f"`{format_command(argv)}` did not run: the machine cannot read it from the bucket: {cause}"
             fix = f"check that it reaches S3, and has the policy that `bootstrap iam FILE` prints; {WITHOUT_BUCKET}"
             raise BootstrapError(what, where=self.instance, fix=fix, code="unreachable")
-        if code == TIMED_OUT:
-            return self._result(argv, timeout, code, b"", b"")
-        if code:
-            raise self._error(argv, f"has no result: {cause.splitlines()[-1]}", "command_failed")
-        with self._translate_damage(argv):
-            return self._result(argv, timeout, *unpack_answer(key, answer))
+        return self._result(argv, timeout, code, stdout.removeprefix(STARTED), stderr)
 
     def _result(self, argv: Sequence[str], timeout: float, code: int, stdout: bytes, stderr: bytes) -> Result:
         if code == TIMED_OUT:
             raise self._error(argv, f"timed out after {timeout:g} s", "timeout")
         return Result(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
-    def _run_recorded(self, argv: Sequence[str], shown: Sequence[str], timeout: float) -> tuple[int, bytes, bytes]:
-        """The exit code, stdout and stderr of `argv`. Errors name the command `shown`."""
-        head, _, text = self._run_script(_script(argv, timeout), shown, timeout).partition("\n")
+    def _run_command(self, set_arguments: str, shown: Sequence[str], timeout: float) -> tuple[int, bytes, bytes]:
+        """The exit code, stdout and stderr of the command that this shell code puts into `$@`. Errors name `shown`."""
+        head, _, text = self._run_script(_script(set_arguments, timeout), shown, timeout).partition("\n")
         try:
-            code, folder, out, err = head.split()
-            middle, end = int(out), int(out) + int(err)
+            code, folder, announced, encrypted = head.split()
+            length, password = int(announced), encryption.decrypt_password(encrypted)
         except ValueError as error:
             raise self._error(shown, f"returned an unexpected answer: {head[:200]}", "command_failed") from error
-        if end > MAX_REPLY_LENGTH:
-            uploaded = self._read_upload(folder, shown) if end > MAX_PAGES * MAX_REPLY_LENGTH else ""
-            text = uploaded or self._read_pages(folder, text, end, shown)
+        if length > MAX_REPLY_LENGTH:
+            uploaded = self._read_upload(folder, shown) if length > MAX_PAGES * MAX_REPLY_LENGTH else ""
+            text = uploaded or self._read_pages(folder, text, length, shown)
         with self._translate_damage(shown):
-            return int(code), _unpack(text[:middle]), _unpack(text[middle:end])
+            size, _, streams = encryption.decrypt(password, text[:length]).partition(b"\n")
+            return int(code), streams[: int(size)], streams[int(size) :]
 
     def _read_upload(self, folder: str, shown: Sequence[str]) -> str:
         """The whole reply, or "" if the upload fails, as it does if the user's permissions depend on an IP address."""
         is_uploaded = False
         try:
             with self.handover.reply() as (place, read), self.handover.request({**place, "folder": folder}) as relay:
-                code, _, errors = self._run_recorded(relay, shown, RELAY_MARGIN)
+                code, _, errors = self._run_command(_set_arguments(relay), shown, RELAY_MARGIN)
                 if is_uploaded := code == 0:
                     return read().decode(errors="replace")
                 cause = errors.decode(errors="replace")
@@ -186,7 +204,9 @@ class SsmRunner:
             command, timeout + DELIVERY_TIMEOUT, (0.0, *POLL_INTERVALS) if started == script else POLL_INTERVALS
         )
         if answer["Status"] != "Success":
-            raise self._error(argv, f"did not run: {answer.get('StatusDetails') or answer['Status']}", "unreachable")
+            errors = answer.get("StandardErrorContent", "").strip().splitlines()
+            cause = ": ".join([answer.get("StatusDetails") or answer["Status"], *errors[:1]])
+            raise self._error(argv, f"did not run: {cause}", "unreachable")
         return str(answer["StandardOutputContent"])
 
     def _send(self, script: str, timeout: float) -> str:
@@ -226,8 +246,14 @@ class SsmRunner:
         return BootstrapError(f"`{format_command(argv)}` {what}", where=self.instance, fix=fix, code=code)
 
 
-def _script(argv: Sequence[str], timeout: float) -> str:
-    return SCRIPT.format(timeout=timeout, command=quote_command(argv), page=MAX_REPLY_LENGTH)
+def _script(set_arguments: str, timeout: float) -> str:
+    return SCRIPT.format(
+        timeout=timeout, set_arguments=set_arguments, key=encryption.public_key(), page=MAX_REPLY_LENGTH
+    )
+
+
+def _set_arguments(argv: Sequence[str]) -> str:
+    return f"set -- {quote_command(argv)}"
 
 
 def quote_command(argv: Sequence[str]) -> str:
@@ -236,10 +262,6 @@ def quote_command(argv: Sequence[str]) -> str:
     `shlex` quotes braces, and a shell joins adjacent quoted parts: '{''{.Names}}' is {{.Names}}.
     """
     return re.sub(r"\{(?=\{)", "{''", shlex.join(argv))
-
-
-def _unpack(text: str) -> bytes:
-    return gzip.decompress(base64.b64decode(text))
 
 
 def run_with_stdio(runner: SsmRunner, argv: Sequence[str], timeout: float) -> int:

@@ -1,7 +1,6 @@
 """What Run Command's history keeps of a user's commands, on a real host and with the printed policies."""
 
 import base64
-import gzip
 import json
 
 import pytest
@@ -10,6 +9,7 @@ from tests.e2e.clouds.aws import Aws
 from tests.e2e.face import Face
 from tests.lab.live import output_of
 from tests.simulators.aws.cloud import Fault
+from tests.simulators.aws.history import decode_all
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1200)]
 
@@ -39,19 +39,13 @@ def face(cloud, tmp_path_factory):
 
 
 def read_history(cloud):
-    """Each command, and each stream of its reply that fits into one page."""
+    """Each command, and its reply, also decoded."""
     ssm = cloud.client("ssm")
     texts = [json.dumps(call) for call in cloud.calls() if call["call"] == "ssm:SendCommand"]
     for listed in ssm.list_command_invocations()["CommandInvocations"]:
         reply = ssm.get_command_invocation(CommandId=listed["CommandId"], InstanceId=listed["InstanceId"])
-        head, _, text = reply["StandardOutputContent"].partition("\n")
-        sizes = [int(size) for size in head.split()[2:]]
-        pages = (text[: sizes[0]], text[sizes[0] :]) if text and sum(sizes) == len(text) else ()
-        texts += [
-            json.dumps(reply, default=str),
-            *(gzip.decompress(base64.b64decode(page)).decode("latin-1") for page in pages),
-        ]
-    return texts
+        texts += [reply["StandardOutputContent"], reply["StandardErrorContent"]]
+    return [decoded for text in texts for decoded in decode_all(text)]
 
 
 def list_handed(cloud):
@@ -69,12 +63,15 @@ def test_the_history_has_no_password(face, cloud):
         ("ssh", file, node, "--", "echo", "CANARY"),
         ("ssh", file, node, "-o", "json", "--", "echo", "CANARY"),
         ("exec", file, "--", "echo", "CANARY"),
+        ("logs", file, node, "--boot"),
     ]
+    output_of(cloud.host(node), "echo CANARY >>/var/log/cloud-init-output.log")
+    face.run("dump", file, "--to", str(face.file.with_name("dump.tar.gz")))
 
     assert [command for command in commands if "CANARY" not in face.run(*command).stdout] == []
     history = read_history(cloud)
-    assert any('"swarm"' in text for text in history)  # the answers of `status` are readable
-    assert [text for text in history if "CANARY" in text or '"output"' in text] == []
+    assert any("cloud-init-output.log" in text for text in history)  # our own commands are readable
+    assert [text for text in history if "CANARY" in text or '"swarm_id": "' in text] == []
     assert list_handed(cloud) == []
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import gzip
 import json
 import os
 import random
@@ -25,6 +23,7 @@ from bootstrap.clouds.aws import Aws
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers.aws import AwsSettings
 from bootstrap.model.cluster import Role
+from bootstrap.providers.aws import encryption
 from bootstrap.providers.aws.machines.access import SsmAccess
 from bootstrap.providers.aws.policies import Scope, operator_policy, worker_policy
 from bootstrap.providers.aws.runner import SsmRunner, open_terminal, quote_command, run_with_stdio
@@ -34,6 +33,7 @@ from bootstrap.userdata.agent_zip import relay_program
 from tests.agent.aws.wire import BUCKET, Premises, Wire
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster
+from tests.simulators.aws.history import decode_all
 from tests.simulators.aws.overlay import Cloud, Fault, Imagined, install
 from tests.simulators.aws.permissions import key_of
 from tests.simulators.aws.sketch import REGION
@@ -53,22 +53,23 @@ class World:
     run: Path
     runner: SsmRunner
     premises: Premises
-    history: list[str] = field(default_factory=list)  # each script, its reply, and the decompressed reply
+    history: list[str] = field(default_factory=list)  # each script and its reply, also decoded
 
     def run_script(self, instance: str, script: str) -> tuple[int, str, str]:
         """Run a script as the SSM agent does."""
-        self.history.append(script)
+        self.history += decode_all(script)
         script = RELAY.sub(lambda found: self._relay(*found.groups()), script)
         script = re.sub(r"(?<![\w.])/run\b", str(self.run), script)  # not inside the path of this checkout
         done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=False)
-        self.history += [done.stdout, done.stderr, *_decompress(done.stdout)]
+        self.history += [*decode_all(done.stdout), done.stderr]
         return done.returncode, done.stdout, done.stderr
 
     def _relay(self, *arguments: str) -> str:
         """A shell command that ends as the relay has."""
-        code, output, cause = relay.relay(*arguments)
-        (file := self.run.parent / "answer").write_bytes(output)
-        return shlex.join(["sh", "-c", f'cat "$0"; printf %s "$1" >&2; exit {code}', str(file), cause])
+        files = [self.run.parent / name for name in ("stdout", "stderr")]
+        with files[0].open("wb") as stdout, files[1].open("wb") as stderr:
+            code = relay.relay(*arguments, stdout.fileno(), stderr.fileno())
+        return shlex.join(["sh", "-c", f'cat "$0"; cat "$1" >&2; exit {code}', *map(str, files)])
 
     def count_commands(self) -> int:
         return sum(call.name == "ssm:SendCommand" for call in self.cloud.calls)
@@ -77,14 +78,6 @@ class World:
         """All versions of objects in the bucket."""
         found = self.runner.aws.call("s3", "list_object_versions", Bucket=BUCKET)
         return [one["Key"] for key in ("Versions", "DeleteMarkers") for one in found.get(key, ())]
-
-
-def _decompress(reply: str) -> list[str]:
-    """The streams in a reply that has only one page."""
-    head, _, text = reply.partition("\n")
-    sizes = [int(size) for size in head.split()[2:]]
-    pages = (text[: sizes[0]], text[sizes[0] :]) if text and sum(sizes) == len(text) else ()
-    return [gzip.decompress(base64.b64decode(page)).decode("latin-1") for page in pages]
 
 
 @pytest.fixture
@@ -122,19 +115,47 @@ def test_the_history_has_neither_the_arguments_nor_the_output_of_a_users_command
 
     assert run_for_user(world.runner, argv, 60.0) == Result(7, "CANARY-out\n", "CANARY-err\n")
     assert [text for text in world.history if "CANARY" in text] == []
-    assert (world.count_commands(), world.versions(), list(world.run.iterdir())) == (1, [], [])
-
-    world.runner.run(argv)
-    assert {"CANARY-out\n", "CANARY-err\n"} <= set(world.history)  # the search finds what is not private
+    assert (world.count_commands(), world.versions(), list(world.run.iterdir())) == (2, [], [])
 
 
-def test_each_answer_has_its_own_key(world: World) -> None:
-    answers = set()
+def test_the_history_has_no_output_of_our_own_commands(world: World) -> None:
+    """Such as those of `status`, `logs` and `dump`."""
+    (log := world.run.parent / "log").write_text("CANARY")
+
+    assert world.runner.run(["sh", "-c", 'cat "$0"; cat "$0" >&2', str(log)]) == Result(0, "CANARY", "CANARY")
+    assert [text for text in world.history if "CANARY" in text] == []
+
+    world.run_script("", f"gzip <{log} | base64")
+    assert "CANARY" in world.history  # the search finds what is only compressed
+
+
+def test_each_reply_has_its_own_password(world: World) -> None:
     for _ in range(2):
-        world.runner.run_privately(["true"])
-        answers.add((world.run.parent / "answer").read_bytes()[:4])  # gzip's header, which is always the same
+        world.runner.run(["true"])
 
-    assert len(answers) == 2
+    heads = [text.split() for text in world.history if text.startswith("0 /")]
+    assert len({encryption.decrypt_password(head[3]) for head in heads}) == 2
+
+
+def test_nothing_runs_if_its_output_cannot_be_encrypted(world: World) -> None:
+    world.cloud.machines.answer = lambda one, script: world.run_script(one, script.replace("openssl", "no-openssl"))
+
+    with pytest.raises(BootstrapError, match=r"did not run: Failed: .*openssl: .*not found"):
+        world.runner.run(["touch", str(world.run / "ran")])
+
+    assert not (world.run / "ran").exists()
+
+
+def test_a_users_command_does_not_run_after_a_restart_has_deleted_its_password(world: World) -> None:
+    def restart(instance: str, script: str) -> tuple[int, str, str]:
+        for file in world.run.iterdir():
+            file.unlink()
+        return world.run_script(instance, script)
+
+    world.cloud.machines.answer = restart
+
+    with pytest.raises(BootstrapError, match="`true` did not run"):
+        world.runner.run_privately(["true"])
 
 
 @pytest.mark.parametrize(
@@ -144,31 +165,34 @@ def test_each_answer_has_its_own_key(world: World) -> None:
         ["sh", "-c", "kill -9 $$"],
         ["printf", r"%s\377\n", "ä {{ssm:x}} '\""],
         ["sh", "-c", "sleep 2 & echo started"],
+        ["printf", "[%s]", "", "$(id) `id` $HOME \\", "a\n\n"],
     ],
-    ids=["missing", "killed", "bytes", "background"],
+    ids=["missing", "killed", "bytes", "background", "shell"],
 )
 def test_a_private_command_ends_like_another(world: World, argv: list[str]) -> None:
-    private, recorded = world.runner.run_privately(argv), world.runner.run(argv)
+    results = world.runner.run_privately(argv), world.runner.run(argv, stdin="unused"), world.runner.run(argv)
 
-    assert (private.code, private.stdout) == (recorded.code, recorded.stdout)
+    assert len({(result.code, result.stdout) for result in results}) == 1
 
 
-def test_a_private_command_times_out(world: World) -> None:
+@pytest.mark.parametrize("stdin", ["", "unused"])
+def test_a_private_command_times_out(world: World, stdin: str) -> None:
     with pytest.raises(BootstrapError, match=r"`sleep 9` timed out after 0\.1 s"):
-        world.runner.run_privately(["sleep", "9"], timeout=0.1)
+        world.runner.run_privately(["sleep", "9"], stdin=stdin, timeout=0.1)
 
 
-def test_without_the_bucket_only_our_own_commands_run(world: World) -> None:
+def test_only_a_command_with_input_needs_the_bucket(world: World) -> None:
     world.premises.door("s3").delete_bucket(Bucket=BUCKET)
 
+    assert run_for_user(world.runner, ["echo", "CANARY"], 60.0).stdout == "CANARY\n"
+    assert len(run_for_user(world.runner, [sys.executable, "-c", NOISE.format(60_000)], 60.0).stdout) == 120_001
     with pytest.raises(BootstrapError) as caught:
-        run_for_user(world.runner, ["echo", "CANARY"], 60.0)
+        world.runner.run(["cat"], stdin=CANARY)
 
     assert f"`aws s3 mb s3://{BUCKET} --region {REGION}`" in caught.value.fix
-    assert world.history == []
-    assert len(world.runner.run([sys.executable, "-c", NOISE.format(60_000)]).stdout) == 120_001
+    assert [text for text in world.history if "CANARY" in text] == []
     world.premises.door("s3").create_bucket(Bucket=BUCKET, CreateBucketConfiguration={"LocationConstraint": REGION})
-    assert run_for_user(world.runner, ["echo", "CANARY"], 60.0).stdout == "CANARY\n"
+    assert world.runner.run(["cat"], stdin=CANARY).stdout == CANARY
 
 
 def test_the_relay_is_one_program_without_the_agent() -> None:
@@ -250,7 +274,7 @@ def test_a_large_output_takes_two_commands_with_the_printed_policies(world: Worl
     aws, world.cloud.checked = Aws(REGION), True
     runner = replace(world.runner, aws=aws, handover=replace(handover, aws=aws))
 
-    result = runner.run_privately([sys.executable, "-c", NOISE.format(2_000_000)])
+    result = runner.run([sys.executable, "-c", NOISE.format(2_000_000)], stdin="unused")
 
     assert result == Result(3, random.Random(1).randbytes(2_000_000).hex() + "\n")
     uploads = [call for call in world.cloud.calls if call.name == "s3:PutObject"]
@@ -279,7 +303,7 @@ def test_an_output_that_is_lost_between_two_pages_is_an_error(world: World) -> N
     world.cloud.machines.answer = restart
 
     with pytest.raises(BootstrapError, match="has run, but its output is incomplete"):
-        world.runner.run_privately([sys.executable, "-c", NOISE.format(60_000)])
+        world.runner.run([sys.executable, "-c", NOISE.format(60_000)])
 
 
 def test_the_next_call_deletes_the_folder_of_a_cancelled_one(world: World) -> None:

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import base64
 import gzip
-import io
 import json
 import re
+import secrets
 import shlex
 import threading
 import time
@@ -20,6 +20,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
+from cryptography.hazmat.primitives.asymmetric.padding import MGF1, OAEP
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import load_der_public_key
 from moto.autoscaling.models import autoscaling_backends
 from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 from moto.ec2.models import ec2_backends
@@ -27,12 +30,14 @@ from moto.moto_api._internal.models import moto_api_backend
 from moto.s3.exceptions import MissingBucket
 from moto.s3.models import s3_backends
 
-from bootstrap.agent.aws.relay import pack_answer, request_key
+from bootstrap.agent.aws.relay import STARTED, request_key
 from bootstrap.agent.protocol.control import EMPTY, FORMED, Control, parse_control, stored_form
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.store import control
 from bootstrap.model.cluster import Role
 from bootstrap.providers.aws.context import CLUSTER, POOL, ROLE, STORE, UID
+from bootstrap.providers.aws.encryption import decrypt, encrypt
+from bootstrap.providers.aws.runner import KEEP_PASSWORD
 from bootstrap.providers.base import Instance
 from bootstrap.userdata.agent_zip import relay_program
 from tests.fakes.provider import FakeRunner, World, node
@@ -43,7 +48,12 @@ from tests.simulators.aws.reserve import ARRIVING, kept, proceed
 from tests.simulators.aws.server import Server
 from tests.simulators.aws.sketch import REGION
 
-COMMAND = re.compile(r"^timeout -k \S+ \S+ (.+) </dev/null >", re.MULTILINE | re.DOTALL)
+COMMAND = re.compile(r"^set -- (.+)\nfolder=", re.MULTILINE | re.DOTALL)
+ENCRYPTED_COMMAND = re.compile(r"^arguments=\$\(echo (\S+) .* file:(\S+)", re.MULTILINE)
+PUBLIC_KEY = re.compile(r"^echo (\S+) \| base64 -d", re.MULTILINE)
+# The scripts of the releases up to 140e27e4.
+RELEASED_COMMAND = re.compile(r'^timeout -k \S+ \S+ (.+) <"\$folder/in"', re.MULTILINE | re.DOTALL)
+RELEASED_INPUT = re.compile(r" handed (\S+) >")
 SPEED = 20  # factor by which AWS's delays are shortened
 LOOK = 0.2  # seconds between the machines' attempts to join
 OWNER = {"AWS_ACCESS_KEY_ID": "testing", "AWS_SECRET_ACCESS_KEY": "testing"}
@@ -57,6 +67,7 @@ class Members(Imagined):
         self.answer = self._answered
         self.worlds: dict[str, World] = {}
         self._members: set[str] = set()  # instances that have joined, since each joins once
+        self._passwords: dict[str, str] = {}  # by the path of their file
         self._region = region
 
     def live(self) -> None:
@@ -105,30 +116,52 @@ class Members(Imagined):
         return now
 
     def _answered(self, instance: str, script: str) -> tuple[int, str, str]:
-        """The output of SsmRunner's script: the compressed reply of that machine's agent."""
-        command = COMMAND.search(script)
-        assert command is not None, script
-        argv = shlex.split(command[1])
-        if relay_program("aws") in argv:
-            request = self._read_request(instance, argv[-1])
-            code, *streams = self._run(instance, request["argv"], request["stdin"])
-            code, streams = 0, [pack_answer(bytes.fromhex(request["key"]), code, *map(io.BytesIO, streams)), b""]
-        else:
-            code, *streams = self._run(instance, argv, "")
+        """The output of SsmRunner's script: the encrypted reply of that machine's agent."""
+        if released := RELEASED_COMMAND.search(script):
+            return 0, self._answer_release(instance, shlex.split(released[1]), RELEASED_INPUT.search(script)), ""
+        code, stdout, stderr = self._run_any(instance, self._read_arguments(script))
+        password, key = (
+            secrets.token_hex(32).encode(),
+            load_der_public_key(base64.b64decode(PUBLIC_KEY.findall(script)[-1])),
+        )
+        encrypted = base64.b64encode(key.encrypt(password, OAEP(MGF1(SHA256()), SHA256(), None))).decode()
+        reply = encrypt(password, b"%d\n" % len(stdout) + stdout + stderr)
+        return 0, f"{code} /run/none {len(reply)} {encrypted}\n{reply}", ""
+
+    def _answer_release(self, instance: str, argv: list[str], handed: re.Match[str] | None) -> str:
+        code, *streams = self._run(instance, argv, self._read_handed(instance, handed[1]) if handed else "")
         pages = [base64.b64encode(gzip.compress(stream)).decode() for stream in streams]
-        return 0, f"{code} /run/none {len(pages[0])} {len(pages[1])}\n{''.join(pages)}", ""
+        return f"{code} /run/none {len(pages[0])} {len(pages[1])}\n{''.join(pages)}"
+
+    def _read_arguments(self, script: str) -> list[str]:
+        if found := ENCRYPTED_COMMAND.search(script):
+            return shlex.split(decrypt(self._passwords.pop(found[2]).encode(), found[1]).decode())
+        (command,) = COMMAND.findall(script)
+        return shlex.split(command)
+
+    def _run_any(self, instance: str, argv: list[str]) -> tuple[int, bytes, bytes]:
+        """Also the runner's own commands."""
+        if KEEP_PASSWORD in argv:
+            file = f"/run/{secrets.token_hex(8)}"
+            self._passwords[file] = secrets.token_hex(32)
+            return 0, f"{file}\n{self._passwords[file]}\n".encode(), b""
+        if relay_program("aws") in argv:
+            request = json.loads(self._read_handed(instance, argv[-1]))
+            code, stdout, stderr = self._run(instance, request["argv"], request["stdin"])
+            return code, STARTED + stdout, stderr
+        return self._run(instance, argv, "")
 
     def _run(self, instance: str, argv: list[str], stdin: str) -> tuple[int, bytes, bytes]:
         uid, world = next((uid, one) for uid, one in self.worlds.items() if instance in one.machines)
         result = FakeRunner(world, instance).run(argv, stdin=stdin)
         return result.code, result.stdout.replace('"id": "s1"', f'"id": "swarm-{uid}"').encode(), result.stderr.encode()
 
-    def _read_request(self, instance: str, name: str) -> Any:
+    def _read_handed(self, instance: str, name: str) -> str:
         """What the command line stored in the bucket."""
         tags = next(tags for tags, found in self._clusters() if instance in {one.id for one in found})
         stored = s3_backends[ACCOUNT]["aws"].get_object(tags[STORE], request_key(tags[CLUSTER], name))
         assert stored is not None, name
-        return json.loads(stored.value)
+        return str(stored.value.decode())
 
 
 def _joined(one: Instance, pools: dict[str, Any]) -> dict[str, Any]:

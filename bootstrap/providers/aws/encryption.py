@@ -1,0 +1,72 @@
+"""Encrypts what passes through Run Command's history. The machine's side is `openssl`, and this side `cryptography`.
+
+Each message has its own random password. The machine encrypts the password of a reply with this process's public key,
+whose private key is only in memory. Nothing is signed, because only the sender and the machine can write to the history.
+"""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import hashlib
+import threading
+from functools import cache
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+
+# A random password that is used once needs neither a salt nor many iterations.
+CIPHER = "openssl enc -aes-256-ctr -nosalt -pbkdf2 -md sha256 -iter 1"
+NEW_PASSWORD = "openssl rand -hex 32"  # noqa: S105 - a command
+WITH_PUBLIC_KEY = (
+    "openssl pkeyutl -encrypt -pubin -keyform DER -pkeyopt rsa_padding_mode:oaep -pkeyopt rsa_oaep_md:sha256"
+)
+_KEY_LOCK = threading.Lock()
+
+
+def encrypt(password: bytes, data: bytes) -> str:
+    """The same as `gzip | CIPHER | base64`."""
+    return base64.b64encode(_apply_cipher(password, gzip.compress(data))).decode()
+
+
+def decrypt(password: bytes, text: str) -> bytes:
+    """The reverse of `encrypt`. A damaged text raises ValueError or one of gzip's errors."""
+    return gzip.decompress(_apply_cipher(password, base64.b64decode(text)))
+
+
+def public_key() -> str:
+    """This process's key, as DER in base64."""
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat  # noqa: PLC0415 - slow to import
+
+    return base64.b64encode(
+        _own_key().public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    ).decode()
+
+
+def decrypt_password(text: str) -> bytes:
+    """The password in the output of `WITH_PUBLIC_KEY | base64`. Raises ValueError."""
+    from cryptography.hazmat.primitives.asymmetric.padding import MGF1, OAEP  # noqa: PLC0415 - slow to import
+    from cryptography.hazmat.primitives.hashes import SHA256  # noqa: PLC0415 - likewise
+
+    return _own_key().decrypt(base64.b64decode(text), OAEP(MGF1(SHA256()), SHA256(), None)).strip()
+
+
+def _apply_cipher(password: bytes, data: bytes) -> bytes:
+    from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes  # noqa: PLC0415 - slow to import
+
+    derived = hashlib.pbkdf2_hmac("sha256", password, b"", 1, 48)
+    cipher = Cipher(algorithms.AES(derived[:32]), modes.CTR(derived[32:])).encryptor()
+    return cipher.update(data) + cipher.finalize()
+
+
+def _own_key() -> RSAPrivateKey:
+    with _KEY_LOCK:  # without it, two threads can each create one
+        return _create_key()
+
+
+@cache
+def _create_key() -> RSAPrivateKey:
+    from cryptography.hazmat.primitives.asymmetric import rsa  # noqa: PLC0415 - slow to import
+
+    return rsa.generate_private_key(public_exponent=65537, key_size=2048)
