@@ -19,10 +19,13 @@ class Credentials(NamedTuple):
 
 
 class Issuer(Protocol):
-    """A cloud's part. `open_issuer(config, identity)` in the cloud's `identity.py` returns it."""
+    """A cloud's part. `open_issuer(store, identity)` in the cloud's `identity.py` returns it."""
 
     def obtain(self) -> Credentials:
-        """New credentials, requested with the machine's own identity. Raises OSError, ValueError or LookupError."""
+        """New credentials, requested with the machine's own identity. They do not open the cluster's secrets.
+
+        Raises AgentError, OSError, ValueError or LookupError.
+        """
 
     def answer(self, request: Request, read: Callable[[], Credentials]) -> Answer:
         """Answer a container as the cloud's metadata service would. `read` raises Unavailable.

@@ -107,7 +107,7 @@ def outdated(cluster: Cluster, machines: Iterable[Machine], node: NodeTarget) ->
 
 
 def mark_list(name: str, entries: Sequence[str]) -> dict[str, str]:
-    """The tag of a machine that stands for its `security_groups` or `network_tags`; none without any."""
+    """The tag with the hash of a machine's `security_groups` or `network_tags`; none without any."""
     return {name: short_hash(*entries)} if entries else {}
 
 

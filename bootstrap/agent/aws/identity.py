@@ -13,7 +13,7 @@ from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.web import Answer, Request
 
 from .fetch import Aws
-from .stores import query
+from .stores import parameter_path, query
 
 LIFETIME = 3600  # seconds: the most that STS grants to a caller that is a role itself
 _TOKEN = "x-aws-ec2-metadata-token"  # noqa: S105 - a header's name
@@ -26,8 +26,8 @@ _FIELDS = {"AccessKeyId": "AccessKeyId", "SecretAccessKey": "SecretAccessKey", "
 class RoleIssuer:
     """See Issuer. `role` is an ARN."""
 
-    def __init__(self, aws: Aws, region: str, role: str) -> None:
-        self._aws, self._region, self._role = aws, region, role
+    def __init__(self, aws: Aws, region: str, cluster: str, role: str) -> None:
+        self._aws, self._region, self._cluster, self._role = aws, region, cluster, role
         self._zone = ""
         # Any container can get it. It keeps out requests that an application makes to a URL of its users.
         self._token = os.urandom(24).hex()
@@ -36,7 +36,8 @@ class RoleIssuer:
         """See Issuer. The session has the name of the instance, which CloudTrail then shows."""
         self._zone = self._zone or self._aws.metadata("placement/availability-zone") or ""
         session = self._aws.metadata("instance-id") or ""
-        params = {"RoleArn": self._role, "RoleSessionName": session, "DurationSeconds": str(LIFETIME)}
+        policy = session_policy(self._role.split(":")[1], self._cluster, self._aws.bucket())
+        params = {"RoleArn": self._role, "RoleSessionName": session, "DurationSeconds": str(LIFETIME), "Policy": policy}
         granted = query(self._aws, "sts", "AssumeRole", params).iterfind("AssumeRoleResult/Credentials/*")
         texts = {element.tag: element.text or "" for element in granted}
         return Credentials({name: texts[field] for name, field in _FIELDS.items()}, parse_time(texts["Expiration"]))
@@ -70,12 +71,35 @@ class RoleIssuer:
         }
 
 
+def session_policy(partition: str, cluster: str, bucket: str) -> str:
+    """Leaves a session all permissions of its role, except those that lead to the cluster's secrets.
+
+    The tag covers the machines with their disks, templates, groups and roles. The parameters are also denied through
+    KMS, because a read of `/` ignores denials for the paths below it. STS limits the compressed size of a policy to an
+    undocumented value, so this one is short.
+    """
+    parameters, whole = (
+        f"arn:{partition}:ssm:*:*:parameter{parameter_path(cluster, '*', '*')}",
+        f"arn:{partition}:s3:::{bucket}",
+    )
+    of_machines = ["autoscaling:*", "ebs:*", "ec2:*", "ec2-instance-connect:*", "iam:*", "kms:*", "ssm:*"]
+    denials = [
+        {"Action": ["s3:*", "ssm:*"], "Resource": [f"{whole}/{cluster}/*", parameters]},
+        {"Action": ["s3:Delete*", "s3:Put*"], "Resource": whole},  # its settings, such as its policy and replication
+        {"Action": "kms:*", "Condition": {"StringLike": {"kms:EncryptionContext:PARAMETER_ARN": parameters}}},
+        {"Action": of_machines, "Condition": {"StringLike": {"aws:ResourceTag/bootstrap:cluster": cluster}}},
+    ]
+    statements = [{"Effect": "Deny", "Resource": "*", **denial} for denial in denials]
+    everything = {"Effect": "Allow", "Resource": "*", "Action": "*"}
+    return json.dumps({"Version": "2012-10-17", "Statement": [everything, *statements]}, separators=(",", ":"))
+
+
 def _describe(credentials: Credentials) -> str:
     """The library of restic refuses credentials without this `Code`."""
     expiration = format_stamp(credentials.expires)
     return json.dumps({"Code": "Success", "Type": "AWS-HMAC", **credentials.values, "Expiration": expiration})
 
 
-def open_issuer(config: Mapping[str, Any], identity: str) -> RoleIssuer:
-    """The issuer for {"region"} of agent.json."""
-    return RoleIssuer(Aws(config["region"]), config["region"], identity)
+def open_issuer(store: Mapping[str, Any], identity: str) -> RoleIssuer:
+    """The issuer for the section `store` of agent.json."""
+    return RoleIssuer(Aws(store["region"]), store["region"], store["cluster"], identity)

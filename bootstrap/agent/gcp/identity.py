@@ -9,11 +9,13 @@ from typing import Any, Callable
 from urllib.parse import parse_qs
 
 from bootstrap.agent.credentials import Credentials, plain_answer
+from bootstrap.agent.errors import AgentError
 from bootstrap.agent.health import parse_time
 from bootstrap.agent.web import Answer, Request
 
-from .fetch import Google
+from .fetch import GcpError, Google
 from .metadata import request_token
+from .reach import WithToken, find_reach
 
 SCOPE = "https://www.googleapis.com/auth/cloud-platform"  # as on a machine, the account's roles alone limit a token
 _ROOT = "/computeMetadata/v1"
@@ -21,16 +23,34 @@ _ACCOUNTS = f"{_ROOT}/instance/service-accounts"
 
 
 class AccountIssuer:
-    """See Issuer. `account` is an email address."""
+    """See Issuer. `place` is the section `store` of agent.json, and `account` an email address."""
 
-    def __init__(self, google: Google, project: str, account: str, now: Callable[[], float] = time.time) -> None:
-        self._google, self._project, self._account, self._now = google, project, account, now
+    def __init__(
+        self, google: Google, place: Mapping[str, str], account: str, now: Callable[[], float] = time.time
+    ) -> None:
+        self._google, self._place, self._account, self._now = google, place, account, now
         self._zone = ""  # projects/NUMBER/zones/NAME
+        self._is_harmless = False  # the last result of the check of its permissions
 
     def obtain(self) -> Credentials:
+        """See Issuer. AgentError if the account can reach the cluster's secrets."""
         self._zone = self._zone or self._google.metadata("zone") or ""
         grant = request_token(self._google, self._account, SCOPE)
+        self._refuse_reach(grant["accessToken"])
         return Credentials({"access_token": grant["accessToken"]}, parse_time(grant["expireTime"]))
+
+    def _refuse_reach(self, token: str) -> None:
+        """While Google does not answer, the last result applies."""
+        try:
+            reach = find_reach(WithToken(token), self._place)
+        except GcpError as error:
+            if self._is_harmless:
+                return
+            fix = "enable the APIs of Resource Manager and Secret Manager in the account's project"
+            raise AgentError(f"the check of the account's permissions has failed: {error}; {fix}") from None
+        self._is_harmless = not reach
+        if reach:
+            raise AgentError(f"the account can reach the cluster's secrets; remove the role that gives it {reach}")
 
     def answer(self, request: Request, read: Callable[[], Credentials]) -> Answer:
         """See Issuer. SDKs recognise the server by the header of its answers."""
@@ -59,7 +79,7 @@ class AccountIssuer:
         return {
             f"{_ROOT}/instance": "service-accounts/\nzone\n",
             f"{_ROOT}/instance/zone": self._zone,
-            f"{_ROOT}/project/project-id": self._project,
+            f"{_ROOT}/project/project-id": self._place["project"],
             f"{_ROOT}/project/numeric-project-id": self._zone.partition("/")[2].partition("/")[0],
             _ACCOUNTS: f"default/\n{self._account}/\n",
             f"{_ACCOUNTS}/default/email": self._account,
@@ -71,6 +91,6 @@ def _json_answer(document: object) -> Answer:
     return Answer(200, json.dumps(document).encode(), {"Content-Type": "application/json"})
 
 
-def open_issuer(config: Mapping[str, Any], identity: str) -> AccountIssuer:
-    """The issuer for {"project"} of agent.json."""
-    return AccountIssuer(Google(), config["project"], identity)
+def open_issuer(store: Mapping[str, Any], identity: str) -> AccountIssuer:
+    """The issuer for the section `store` of agent.json."""
+    return AccountIssuer(Google(), store, identity)

@@ -72,7 +72,7 @@ from bootstrap.providers.gcp.state.bucket import (
 )
 from bootstrap.providers.gcp.state.secrets import existing_secrets, wanted_secrets
 from bootstrap.providers.gcp.state.store import GcsBucket, GcsLock, bucket_of, lock_file
-from bootstrap.providers.gcp.trust import find_missing_trust
+from bootstrap.providers.gcp.trust import find_missing_trust, refuse_powerful_identities
 from bootstrap.providers.images import BootImage, PoolImages
 from bootstrap.providers.namesakes import Namesake
 from bootstrap.providers.object_store import existing_control
@@ -127,6 +127,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """Bucket, control object, network, accounts, secrets, templates and groups. The groups create the machines."""
         context = self._context
         refuse_other_accounts(self.cluster, context)
+        refuse_powerful_identities(self.cluster, self.api)
         self._warn(doctor.check_registry_roles(self.cluster, self.control()))
         self._warn(find_missing_trust(self.cluster, self.api))
         base = [

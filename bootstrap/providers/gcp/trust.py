@@ -8,18 +8,24 @@ from contextlib import suppress
 from bootstrap.clouds import or_none
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.clouds.gcp.errors import GcpError
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.finding import Finding, fail, ok, warn
 from bootstrap.providers.gcp.identity import GET_TOKENS, Binding, account_email, project_policy, roles_of
+from bootstrap.providers.gcp.state.readers import bucket_policy
+from bootstrap.providers.gcp.state.store import bucket_of
 
 _TOKEN_ROLES = frozenset({GET_TOKENS, "roles/iam.serviceAccountTokenCreator"})
-# In the cluster's project, these give the join tokens, the swarm's backups, the nodes' accounts, or root on the nodes.
+# On the cluster's project or bucket, these give the join tokens, the swarm's backups, the nodes' accounts, or root on the
+# nodes. The nodes detect other such roles: see bootstrap.agent.gcp.reach.
 _POWERFUL_ROLES = _TOKEN_ROLES | {
     "roles/owner", "roles/editor", "roles/admin", "roles/writer", "roles/reader",
     "roles/compute.admin", "roles/compute.instanceAdmin", "roles/compute.instanceAdmin.v1",
     "roles/iam.serviceAccountAdmin", "roles/iam.serviceAccountKeyAdmin", "roles/resourcemanager.projectIamAdmin",
-    "roles/secretmanager.admin", "roles/secretmanager.secretAccessor",
+    "roles/iam.serviceAccountUser", "roles/secretmanager.admin", "roles/secretmanager.secretAccessor",
     "roles/storage.admin", "roles/storage.objectAdmin", "roles/storage.objectUser", "roles/storage.objectViewer",
+    "roles/storage.legacyBucketOwner", "roles/storage.legacyBucketWriter", "roles/storage.legacyObjectOwner",
+    "roles/storage.legacyObjectReader",
 }  # fmt: skip
 
 
@@ -27,7 +33,8 @@ def check_trust(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
     """The findings for each identity. Google is not contacted without one."""
     for identity in cluster.identities:
         try:
-            yield from _check_identity(cluster, gcp, identity)
+            yield from _check_reach(cluster, gcp, identity)
+            yield _check_identity(cluster, gcp, identity)
         except GcpError as error:
             fix = "check that it exists, and has the bindings that `bootstrap iam FILE` prints"
             yield warn("identity", f"cannot read who may use {identity}: {error.what}", fix)
@@ -37,15 +44,22 @@ def find_missing_trust(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
     """For plans, which do not repeat what only `doctor` can settle."""
     for identity in cluster.identities:
         with suppress(GcpError):
-            yield from _check_identity(cluster, gcp, identity)
+            yield _check_identity(cluster, gcp, identity)
 
 
-def _check_identity(cluster: Cluster, gcp: Gcp, identity: str) -> Iterator[Finding]:
+def refuse_powerful_identities(cluster: Cluster, gcp: Gcp) -> None:
+    """BootstrapError if containers could reach the cluster's secrets. The nodes would give them no credentials."""
+    for identity in cluster.identities:
+        with suppress(GcpError):
+            for found in _check_reach(cluster, gcp, identity):
+                raise BootstrapError(found.what, where="identity", fix=found.fix, code="powerful_identity")
+
+
+def _check_identity(cluster: Cluster, gcp: Gcp, identity: str) -> Finding:
     """Raises GcpError."""
     in_project = project_policy(gcp).read().get("bindings") or ()
-    yield from _check_reach(identity, in_project)
     finding = or_none(lambda: _check_account(cluster, gcp, identity, cluster.identities[identity], in_project))
-    yield finding or fail(
+    return finding or fail(
         "identity", f"the service account {identity} does not exist", "create it, or correct `identity`"
     )
 
@@ -83,9 +97,19 @@ def _exists(gcp: Gcp, email: str) -> bool:
     return True
 
 
-def _check_reach(identity: str, in_project: Sequence[Binding]) -> Iterator[Finding]:
-    if powerful := sorted(roles_of(identity, in_project) & _POWERFUL_ROLES):
-        what = (
-            f"containers can reach the cluster's secrets, because {identity} has {', '.join(powerful)} in the project"
-        )
-        yield fail("identity", what, "grant it roles only on the buckets, secrets and other resources that it needs")
+def _check_reach(cluster: Cluster, gcp: Gcp, identity: str) -> Iterator[Finding]:
+    """Raises GcpError."""
+    bucket = bucket_of(cluster, gcp)
+    for group, name, policy in (
+        ("projects", gcp.project, project_policy(gcp)),
+        ("storage buckets", f"gs://{bucket.name}", bucket_policy(bucket)),
+    ):
+        bindings = (or_none(policy.read) or {}).get("bindings") or ()
+        if powerful := sorted(roles_of(identity, bindings) & _POWERFUL_ROLES):
+            what = (
+                f"{identity} has {', '.join(powerful)} on {name}, with which containers can reach the cluster's secrets"
+            )
+            remove = f"gcloud {group} remove-iam-policy-binding {name} --member serviceAccount:{identity} --role"
+            commands = " and ".join(f"`{remove} {role}`" for role in powerful)
+            fix = f"grant it roles only on the application's own buckets and secrets, then run {commands}"
+            yield fail("identity", what, fix)

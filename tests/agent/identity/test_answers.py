@@ -35,6 +35,9 @@ class Cloud:
             path
         ]
 
+    def bucket(self):
+        return "store"
+
     def call(self, _, request, tries=1):
         self.asked.append(request)
         return Answer(200, self._answer.encode(), {})
@@ -53,7 +56,7 @@ class Container:
 @pytest.fixture
 def aws():
     cloud = Cloud(ASSUMED)
-    container = Container(cloud, RoleIssuer(cloud, "eu-west-1", ROLE))
+    container = Container(cloud, RoleIssuer(cloud, "eu-west-1", "prod", ROLE))
     token = container.ask("/latest/api/token", "PUT", **{TTL: "21600"})
     assert token.headers[TTL] == "21600"
     container.headers = {"x-aws-ec2-metadata-token": token.body.decode()}
@@ -61,9 +64,12 @@ def aws():
 
 
 @pytest.fixture
-def gcp():
+def gcp(monkeypatch):
+    monkeypatch.setattr(
+        "bootstrap.agent.gcp.identity.find_reach", lambda *_: ""
+    )  # see tests/providers/gcp/test_trust.py
     cloud = Cloud(json.dumps({"accessToken": "hunter2", "expireTime": EXPIRATION}))
-    container = Container(cloud, AccountIssuer(cloud, "demo", ACCOUNT, lambda: EXPIRES - 3000))
+    container = Container(cloud, AccountIssuer(cloud, {"project": "demo"}, ACCOUNT, lambda: EXPIRES - 3000))
     container.headers = {"metadata-flavor": "Google"}
     return container
 

@@ -50,7 +50,9 @@ print(json.dumps({
     "name": session.client("sts").get_caller_identity()["Arn"].split("/")[1],
     "key": hashlib.sha256(credentials.secret_key.encode()).hexdigest(),
     "bucket": status(session.client("s3").list_objects_v2, Bucket="shop-files"),
-    "token": status(session.client("ssm").get_parameter, Name=sys.argv[2], WithDecryption=True),
+    "token": min(
+        status(session.client("ssm").get_parameter, Name=sys.argv[2], WithDecryption=decrypt) for decrypt in (True, False)
+    ),
 }))
 """,
     "gcp": """\

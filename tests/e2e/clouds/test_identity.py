@@ -47,7 +47,7 @@ volumes: {{files: {{}}}}
 
 
 class AwsAccount:
-    """The user's bucket, and a role that may use it."""
+    """The user's bucket, and a role that may use all buckets and parameters."""
 
     token = parameter_path("prod", "worker", SECRETS[Role.WORKER][0])
 
@@ -56,7 +56,7 @@ class AwsAccount:
         lab.client("s3").create_bucket(Bucket=BUCKET, CreateBucketConfiguration={"LocationConstraint": lab.region})
         trust = self._allow(Principal={"Service": "lambda.amazonaws.com"}, Action="sts:AssumeRole")
         self.identity = self._iam.create_role(RoleName=NAME, AssumeRolePolicyDocument=trust)["Role"]["Arn"]
-        policy = self._allow(Action="s3:*", Resource=[f"arn:aws:s3:::{BUCKET}", f"arn:aws:s3:::{BUCKET}/*"])
+        policy = self._allow(Action=["s3:*", "ssm:*", "kms:*"], Resource="*")
         self._iam.put_role_policy(RoleName=NAME, PolicyName="files", PolicyDocument=policy)
 
     def _allow(self, **statement):

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from bootstrap.agent.aws.identity import session_policy
 from bootstrap.model.cluster import Role
 from bootstrap.providers.aws.context import node_target
 from bootstrap.providers.aws.identities import check_trust, trust_policies, trusts
@@ -12,7 +13,7 @@ from bootstrap.providers.aws.network import wanted_network
 from bootstrap.providers.aws.policies import Scope, document, manager_policy, worker_policy
 from bootstrap.userdata.hashes import current_hashes
 from tests.providers.aws.prerequisite_runs import ACCOUNT, aws_cluster, opened
-from tests.simulators.aws.policies import Demand, allowed
+from tests.simulators.aws.policies import Demand, allowed, tag_keys
 
 SHOP, ROOT = f"arn:aws:iam::{ACCOUNT}:role/shop", f"arn:aws:iam::{ACCOUNT}:root"
 
@@ -78,6 +79,36 @@ def test_the_check_passes_once_the_role_has_the_printed_trust(aws):
     assert check(with_identity(CLUSTER, SHOP.replace("/", "/apps/"))).endswith("has another ARN")
     assert check(with_identity(CLUSTER, SHOP.replace(ACCOUNT, "2" * 12))).startswith("warn")
     assert "trust" not in opened(aws, aws_cluster(account=ACCOUNT)).policies()[1]
+
+
+def test_the_session_policy_denies_only_the_ways_to_the_secrets():
+    policy, bucket = json.loads(session_policy("aws", "prod", "shared")), "arn:aws:s3:::shared"
+    tokens, own = SCOPE.parameters(*Role), SCOPE.arn("ssm", "parameter/shop/password")
+    on_machines = ("ssm:SendCommand", "ssm:StartSession", "ec2:CreateSnapshot", "ec2:DeleteTags", "iam:PassRole")
+    denied = [
+        *(Demand(action, token) for token in tokens for action in ("ssm:GetParameterHistory", "ssm:PutParameter")),
+        *(Demand("kms:Decrypt", "*", {"kms:encryptioncontext:parameter_arn": token}) for token in tokens),
+        Demand("s3:GetObjectVersion", f"{bucket}/prod/backup/1.tar"),
+        Demand("s3:PutObject", f"{bucket}/prod/control/cluster.json"),
+        Demand("s3:PutBucketPolicy", bucket),
+        *(Demand(action, "*", tag_keys({"bootstrap:cluster": "prod"})) for action in on_machines),
+    ]
+    kept = [
+        Demand("ssm:GetParameter", own),
+        Demand("kms:Decrypt", "*", {"kms:encryptioncontext:parameter_arn": own}),
+        Demand("s3:PutObject", f"{bucket}/production/1.jpg"),
+        Demand("s3:ListBucket", bucket),
+        Demand("logs:FilterLogEvents", "*", tag_keys({"bootstrap:cluster": "prod"})),
+        *(Demand(action) for action in (*on_machines, "sqs:SendMessage")),
+    ]
+
+    assert [demand for demand in denied if allowed([policy], demand) is not False] == []
+    assert [demand for demand in kept if not allowed([policy], demand)] == []
+
+
+def test_the_session_policy_is_short_with_the_longest_names():
+    """STS has refused a policy of 1,690 characters for its compressed size."""
+    assert len(session_policy("aws-us-gov", "c" * 32, "b" * 63)) < 1000
 
 
 def test_a_network_without_egress_gets_an_endpoint_for_sts(paced):

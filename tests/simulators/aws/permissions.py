@@ -18,6 +18,7 @@ from moto.iam.models import iam_backends
 from moto.kms.models import kms_backends
 from moto.kms.responses import KmsResponse
 from moto.s3.models import FakeBucket, s3_backends
+from moto.sts.models import sts_backends
 
 from tests.simulators.aws.cloud import FABRIC, KEY, SIGNED_HOST, Call, current
 from tests.simulators.aws.patches import replaces
@@ -52,12 +53,15 @@ class Principal:
     arn: str
     role: str
     policies: tuple[Document, ...]
+    session_policy: str | None = None  # it must allow a call too
 
     def may(self, demand: Demand) -> bool:
         """Whether its own policies and that of the key allow it."""
         account = {"aws:resourceaccount": ACCOUNT, "aws:principalaccount": ACCOUNT, "aws:securetransport": "true"}
         context = {**account, "aws:principalarn": self.role, **demand.context}
         full_demand = Demand(demand.action, demand.resource, context)
+        if self.session_policy and not allowed([json.loads(self.session_policy)], full_demand):
+            return False
         mine = allowed(self.policies, full_demand)
         if demand.action.startswith("s3:"):
             theirs = allowed(_shared(demand.resource), full_demand, {self.role, self.arn, ROOT})
@@ -112,7 +116,9 @@ def identify(call: Call, request: Any) -> Principal:
     documents = known.collect_policies()
     arn = known.arn
     role = iam_backends[ACCOUNT]["aws"].get_role(arn.split("/")[1]).arn if ":assumed-role/" in arn else arn
-    return Principal(arn, role, tuple(IAMPolicy(one)._policy_json for one in documents))
+    sessions = sts_backends[ACCOUNT]["aws"].assumed_roles
+    limit = next((one.policy for one in sessions if one.access_key_id == call.principal), None)
+    return Principal(arn, role, tuple(IAMPolicy(one)._policy_json for one in documents), limit)
 
 
 def role_of(instance: Any) -> Any:
@@ -154,6 +160,8 @@ def _check_trust(principal: Principal, call: Call) -> None:
         raise DeniedError("AccessDenied", what, principal.arn)
     if ":assumed-role/" in principal.arn and call.parameters.get("DurationSeconds", 0) > 3600:
         raise DeniedError("ValidationError", "The session limit for role chaining is 1 hour.", principal.arn)
+    if len(call.parameters.get("Policy", "")) > 2048:
+        raise DeniedError("ValidationError", "A session policy has at most 2048 characters.", principal.arn)
 
 
 def _verify(call: Call, request: Any, credentials: Any) -> None:

@@ -105,6 +105,11 @@ class Policies:
             for alias in aliases
         )
 
+    def test(self, call: Call, asked: Collection[str], resource: str) -> dict[str, Any]:
+        """The answer of `testIamPermissions`."""
+        held = [one for one in asked if self.allow(call.principal, one, resource, name=resource)]
+        return {"permissions": held} if held else {}
+
     def _basic_groups(self, member: str) -> list[str]:
         """The group names for all holders of the member's basic roles, such as `projectViewer:P`."""
         bindings = self._policies.get(f"projects/{self._project}", {}).get("bindings", [])

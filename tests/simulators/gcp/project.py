@@ -261,6 +261,8 @@ class FakeGcp:
             raise Refused(401, "authError", "Request had invalid authentication credentials.")
         if not call.scoped:
             raise Refused(403, "insufficientPermissions", "Request had insufficient authentication scopes.")
+        if call.verb.endswith(".testIamPermissions"):
+            return
         wanted = permission(call.id)
         if call.api == "storage" and call.verb != "objects.insert":  # its object's name may be in the body
             self.storage.allow(call, wanted)

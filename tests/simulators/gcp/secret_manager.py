@@ -40,6 +40,7 @@ class Secrets:
             "secrets.addVersion": self._add,
             "secrets.getIamPolicy": lambda call: policies.show(self.resource(call), call),
             "secrets.setIamPolicy": lambda call: policies.set(self.resource(call), call.body["policy"]),
+            "secrets.testIamPermissions": self._test,
             "versions.access": self._access,
             "versions.get": self._version,
             "versions.list": self._list_versions,
@@ -52,6 +53,11 @@ class Secrets:
         """What policies know the secret as."""
         self._secret(call)
         return f"projects/{self._project}/secrets/{call.get('secretsId')}"
+
+    def _test(self, call: Call) -> Item:
+        """A secret that does not exist is no error."""
+        exists = call.get("secretsId") in self.secrets
+        return self._policies.test(call, call.body["permissions"], self.resource(call)) if exists else {}
 
     def _secret(self, call: Call) -> Item:
         name = call.get("secretsId")

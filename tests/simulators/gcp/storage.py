@@ -36,6 +36,9 @@ class Storage:
             "buckets.delete": self._delete_bucket,
             "buckets.getIamPolicy": lambda call: self._policies.show(_of(self._bucket(call)), call),
             "buckets.setIamPolicy": self._set_policy,
+            "buckets.testIamPermissions": lambda call: policies.test(
+                call, call.lists["permissions"], _of(self._bucket(call))
+            ),
             "objects.insert": self._write,
             "objects.get": self._read,
             "objects.list": self._list,

@@ -221,7 +221,7 @@ def _as_rule(rule: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _list_names(cluster: Cluster, end: str) -> list[tuple[str, ...]]:
-    """For each pool that a source or target stands for, the names by which rules can refer to it. `end` is the first."""
+    """For each pool that a source or target includes, the names by which rules can refer to it. `end` is the first."""
     pools = [
         pool for pool in cluster.groups if end in {account_email(cluster, pool.role), pool_tag(cluster.name, pool.name)}
     ]

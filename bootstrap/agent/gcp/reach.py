@@ -1,0 +1,72 @@
+"""Whether a service account can reach the cluster's secrets. Google cannot limit its tokens, so such an account is refused.
+
+The account itself asks for its permissions. So the answer includes custom roles, and roles from groups and folders.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from urllib.parse import urlencode
+
+from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
+from bootstrap.agent.web import Request
+
+from .fetch import STORAGE, GcpError, Google
+from .stores import SECRETS, secret_id
+
+_PROJECTS = "https://cloudresourcemanager.googleapis.com"
+_NAMES = (("worker", JOIN_TOKEN), ("manager", JOIN_TOKEN), ("manager", UNLOCK_KEY))
+# These give root on a node, a copy of its disk, or its account.
+_IN_PROJECT = (
+    "compute.disks.createSnapshot", "compute.instances.setMetadata", "iam.serviceAccountKeys.create",
+    "iam.serviceAccounts.actAs", "iam.serviceAccounts.getAccessToken", "iam.serviceAccounts.setIamPolicy",
+    "iam.serviceAccounts.signBlob", "iam.serviceAccounts.signJwt", "resourcemanager.projects.setIamPolicy",
+)  # fmt: skip
+_ON_SECRETS = ("secretmanager.secrets.setIamPolicy", "secretmanager.versions.access")
+# The bucket has the swarm's backups. Replacing its control object needs the permission to delete.
+_ON_BUCKET = ("storage.buckets.setIamPolicy", "storage.objects.delete", "storage.objects.get")
+
+
+class WithToken(Google):
+    """Google's services, called with the token of another account."""
+
+    def __init__(self, token: str) -> None:
+        super().__init__()
+        self._given = token
+
+    def token(self) -> str:
+        return self._given
+
+
+def find_reach(account: Google, place: Mapping[str, str]) -> str:
+    """One dangerous permission of the account with its resource, or "". `place` is the section `store` of agent.json.
+
+    Raises GcpError or ValueError.
+    """
+    project, bucket = f"projects/{place['project']}", place["bucket"]
+    secrets = (f"{project}/secrets/{secret_id(place['cluster'], role, name)}" for role, name in _NAMES)
+    query = urlencode([("permissions", permission) for permission in _ON_BUCKET])
+    questions = {
+        **{secret: (SECRETS, _ask_for(secret, _ON_SECRETS)) for secret in secrets},
+        f"gs://{bucket}": (STORAGE, Request("GET", f"/storage/v1/b/{bucket}/iam/testPermissions", query)),
+        project: (_PROJECTS, _ask_for(project, _IN_PROJECT)),
+    }
+    for resource, (host, request) in questions.items():
+        if held := _list_held(account, host, request):
+            return f"{held[0]} on {resource}"
+    return ""
+
+
+def _ask_for(resource: str, permissions: Sequence[str]) -> Request:
+    body = json.dumps({"permissions": permissions}).encode()
+    return Request("POST", f"/v1/{resource}:testIamPermissions", "", {"Content-Type": "application/json"}, body)
+
+
+def _list_held(account: Google, host: str, request: Request) -> list[str]:
+    try:
+        return list(json.loads(account.call(host, request).body).get("permissions") or ())
+    except GcpError as error:
+        if error.status != 404:  # the bucket was deleted
+            raise
+        return []
