@@ -83,7 +83,7 @@ def session_policy(partition: str, cluster: str, bucket: str) -> str:
         f"arn:{partition}:s3:::{bucket}",
     )
     of_machines = ["autoscaling:*", "ebs:*", "ec2:*", "ec2-instance-connect:*", "iam:*", "kms:*", "ssm:*"]
-    denials = [
+    denials: list[dict[str, Any]] = [
         {"Action": ["s3:*", "ssm:*"], "Resource": [f"{whole}/{cluster}/*", parameters]},
         {"Action": ["s3:Delete*", "s3:Put*"], "Resource": whole},  # its settings, such as its policy and replication
         {"Action": "kms:*", "Condition": {"StringLike": {"kms:EncryptionContext:PARAMETER_ARN": parameters}}},

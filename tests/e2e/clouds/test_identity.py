@@ -8,6 +8,7 @@ import pytest
 from bootstrap.agent.aws.stores import parameter_path
 from bootstrap.agent.gcp.stores import secret_id
 from bootstrap.agent.identity.firewall import PORT
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.object_store import SECRETS
 from tests.e2e.clouds import sdks
@@ -191,7 +192,12 @@ def watch_reboot(host, cloud):
     sh(host, "systemctl --no-block reboot")
 
     def has_restarted():
-        lines = sh(host, f'[ "$({started})" != {before} ] && docker logs --since "$({started})" watch').stdout
+        try:
+            lines = sh(host, f'[ "$({started})" != {before} ] && docker logs --since "$({started})" watch').stdout
+        except BootstrapError as error:
+            if error.code != "host_off":
+                raise
+            return False
         return len(lines.split()) >= 4
 
     eventually("the container runs again", has_restarted, 600)
