@@ -18,7 +18,7 @@ from typing import Any, Protocol
 from bootstrap.agent.protocol.control import DESTROYED, Control, exists
 from bootstrap.agent.protocol.names import JOIN_TOKEN, UNLOCK_KEY
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
-from bootstrap.agent.store.objects import CloudStores, ObjectStore
+from bootstrap.agent.store.objects import INSTANCE_ID, CloudStores, ObjectStore
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers import control
@@ -27,6 +27,16 @@ from bootstrap.userdata.agent_zip import agent_zipapp
 
 SECRETS = {Role.WORKER: (JOIN_TOKEN,), Role.MANAGER: (JOIN_TOKEN, UNLOCK_KEY)}  # names of the secrets by role
 PARALLEL_READS = 32  # objects read in parallel
+# What every release has written into the cluster's folder, besides the lock.
+_OWN_KEYS = (
+    r"control/cluster\.json",
+    r"(control/)?agent/[0-9a-f]{64}\.pyz",
+    r"audit/\d{8}T[\d.]+Z-[0-9a-f]{8}\.json",
+    r"backup/(\d{8}T\d{6}Z|test)-[0-9a-f]{8}\.tar",
+    r"handed/[a-z]+/[0-9a-f]{32}",
+    rf"health/{INSTANCE_ID}\.json",
+)
+KeyFilter = Callable[[str], object]
 
 
 class Bucket(CloudStores, Protocol):
@@ -46,8 +56,8 @@ class Bucket(CloudStores, Protocol):
     def contains(self, prefix: str) -> bool:
         """Whether a key begins with the prefix."""
 
-    def delete_all(self, prefix: str, *, but: tuple[str, ...] = ()) -> None:
-        """Delete all objects with the prefix, except those that begin with one of `but`."""
+    def delete_all(self, prefix: str, *, but: tuple[str, ...] = (), only: KeyFilter = bool) -> None:
+        """Delete all objects with the prefix that `only` accepts, except those that begin with one of `but`."""
 
     def mark(self) -> tuple[str, str] | None:
         """The name and UID of the cluster in its tags or labels; None if it has none, or does not exist."""
@@ -111,14 +121,18 @@ class ObjectControl(ControlResource):
             self.store.swap(self.first(self.uid), generation)
 
     def delete(self) -> None:
-        """Delete the cluster's folder, but not the lock. If backups stay, so do the audit trail and the object."""
+        """Delete the cluster's objects, but not the lock. If backups stay, so do the audit trail and the object.
+
+        In the user's bucket, the folder can also have objects of others.
+        """
         folder = f"{self.name}/"
+        only: KeyFilter = bool if self.bucket.own else re.compile(f"{folder}({'|'.join(_OWN_KEYS)})").fullmatch
         kept = () if self.purge or not has_backups(self.bucket, self.name) else (f"{folder}backup/", f"{folder}audit/")
-        self.bucket.delete_all(folder, but=(f"{folder}lock/", f"{folder}control/cluster.json", *kept))
+        self.bucket.delete_all(folder, but=(f"{folder}lock/", f"{folder}control/cluster.json", *kept), only=only)
         if kept:
             control.change(self.store, self.name, lambda current: {**current, "phase": DESTROYED, "ended": True})
         else:
-            self.bucket.delete_all(f"{folder}control/")
+            self.bucket.delete_all(f"{folder}control/", only=only)
 
 
 def existing_control(cluster: str, uid: str, bucket: Bucket, *, purge: bool = False) -> list[ObjectControl]:

@@ -14,6 +14,7 @@ from bootstrap.agent.protocol.report import Beat, Generation
 
 from . import NO_GENERATION, Event, StaleWrite, Store, StoreUnavailable, parse_stored
 
+INSTANCE_ID = r"(i-[0-9a-f]+|\d+)"  # of AWS, and of GCP
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,127}")
 _VERSION = re.compile(r"[0-9]{1,9}")
 
@@ -94,7 +95,9 @@ class ObjectStore(Store):
         return self._documents("health")
 
     def forget_beat(self, instance: str) -> None:
-        self._stores.delete(self._key("health", instance))
+        """See Store. In the user's bucket, the folder can also have objects of others."""
+        if re.fullmatch(INSTANCE_ID, instance):
+            self._stores.delete(self._key("health", instance))
 
     def keeps_backups(self) -> bool:
         return True

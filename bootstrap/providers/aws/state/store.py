@@ -22,7 +22,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.providers.aws.context import CLUSTER, UID, settings_of, tags_of
 from bootstrap.providers.aws.names import aws_bucket
 from bootstrap.providers.object_lock import StoredLock, lock_key
-from bootstrap.providers.object_store import BucketStores
+from bootstrap.providers.object_store import BucketStores, KeyFilter
 
 BATCH_SIZE = 1000  # objects per delete call
 MAX_PARALLEL_DELETES = 8
@@ -118,13 +118,17 @@ class S3Bucket(BucketStores):
     def contains(self, prefix: str) -> bool:
         return bool(self.call("list_objects_v2", Prefix=prefix, MaxKeys=1).get("Contents"))
 
-    def delete_all(self, prefix: str, *, but: tuple[str, ...] = ()) -> None:
-        """Delete all objects with the prefix and their old versions, except those that begin with one of `but`."""
-        there = [item["Key"] for item in self.list_all("list_objects_v2", "Contents", Prefix=prefix)]
-        self._delete([{"Key": key} for key in there if not key.startswith(but)])
-        self.delete_old_versions(prefix, but=but)
+    def delete_all(self, prefix: str, *, but: tuple[str, ...] = (), only: KeyFilter = bool) -> None:
+        """See Bucket. Their old versions are deleted too."""
 
-    def delete_old_versions(self, prefix: str, *, but: tuple[str, ...] = ()) -> None:
+        def is_chosen(key: str) -> bool:
+            return bool(only(key)) and not key.startswith(but)
+
+        there = [item["Key"] for item in self.list_all("list_objects_v2", "Contents", Prefix=prefix)]
+        self._delete([{"Key": key} for key in there if is_chosen(key)])
+        self.delete_old_versions(prefix, only=is_chosen)
+
+    def delete_old_versions(self, prefix: str, *, only: KeyFilter = bool) -> None:
         """Delete old versions and then delete markers.
 
         In the reverse order, an old version would become visible in between. Current objects are kept.
@@ -135,7 +139,7 @@ class S3Bucket(BucketStores):
                 [
                     {"Key": item["Key"], "VersionId": item["VersionId"]}
                     for item in old
-                    if not item["Key"].startswith(but) and not (key == "Versions" and item["IsLatest"])
+                    if only(item["Key"]) and not (key == "Versions" and item["IsLatest"])
                 ]
             )
 

@@ -21,7 +21,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.gcp.context import CLUSTER, UID, bucket_name, name_taken, settings_of
 from bootstrap.providers.object_lock import StoredLock, lock_key
-from bootstrap.providers.object_store import BucketStores
+from bootstrap.providers.object_store import BucketStores, KeyFilter
 
 SETTINGS: dict[str, Any] = {
     "iamConfiguration": {
@@ -95,10 +95,10 @@ class GcsBucket(BucketStores):
         labels = labels_of(self.describe())
         return (labels[CLUSTER], labels[UID]) if CLUSTER in labels and UID in labels else None
 
-    def delete_all(self, prefix: str, *, but: tuple[str, ...] = ()) -> None:
-        """Delete all objects with the prefix, except those that begin with one of `but`."""
+    def delete_all(self, prefix: str, *, but: tuple[str, ...] = (), only: KeyFilter = bool) -> None:
+        """See Bucket."""
         for key in self.keys(prefix):
-            if not key.startswith(but):
+            if only(key) and not key.startswith(but):
                 self.delete(key)
 
 
