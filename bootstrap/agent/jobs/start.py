@@ -13,6 +13,7 @@ from bootstrap.agent.stacks.mounts import list_data
 from bootstrap.agent.stacks.rehearsal import Wanted, ask_login, rehearse
 from bootstrap.agent.stacks.runner import create_job
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
+from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.specs import Spec, Template, stack_of, template_of, with_pins, without_pins
 
 from .nodes import place_job
@@ -49,7 +50,12 @@ def start_job(context: Context, name: str, request: JobRequest) -> None:
         labels |= migrations.label_job(request["files"]["release"], request["migration"])
     else:
         leases.renew_lease(context, name, create=True)
-    create_job(engine, name, labels, template, constraints, login=login)
+    create_job(engine, name, labels, template, constraints, login=login, log_driver=_choose_log_driver(engine))
+
+
+def _choose_log_driver(engine: Engine) -> str:
+    """json-file replaces bytes that are not UTF-8. local keeps them, but in Docker 20.10 it loses a long line's break."""
+    return "json-file" if any(node.engine.startswith("20.") for node in nodes.read(engine)) else "local"
 
 
 def _pin_to_homes(context: Context, specs: dict[str, Spec], deployed: dict[str, Spec]) -> dict[str, Spec]:

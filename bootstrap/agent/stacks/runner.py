@@ -25,7 +25,7 @@ _PENDING_TIMEOUT = 30.0  # seconds for a job whose node accepts no tasks
 _END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
 _NOT_STARTED = (126, 127, 128)  # exit codes with which the engine reports that it could not start the command
 _PIN = "node.id=="
-_LOGGING = {"Name": "json-file", "Options": {"max-size": "50m", "max-file": "2"}}  # which the engine can read back
+_LOG_OPTIONS = {"max-size": "50m", "max-file": "2"}
 # With a number of attempts, swarm keeps the ended task whatever its limit of history is. It would fill an empty slot.
 _ONCE = {"Condition": "none", "MaxAttempts": 1}
 
@@ -36,11 +36,22 @@ def pin_to(node: str | None) -> list[str]:
 
 
 def create_job(
-    engine: Engine, name: str, labels: Mapping[str, str], template: Spec, constraints: Sequence[str], *, login: str
+    engine: Engine,
+    name: str,
+    labels: Mapping[str, str],
+    template: Spec,
+    constraints: Sequence[str],
+    *,
+    login: str,
+    log_driver: str = "json-file",
 ) -> None:
-    """Create a job from a task template, unless one has that name. `login`: see `registries.auth_header`."""
+    """Create a job from a task template, unless one has that name. `login`: see `registries.auth_header`.
+
+    The engine must be able to read back what `log_driver` writes.
+    """
     task = {
-        **template, "ContainerSpec": {**template["ContainerSpec"], "Healthcheck": {"Test": ["NONE"]}}, "LogDriver": _LOGGING,
+        **template, "ContainerSpec": {**template["ContainerSpec"], "Healthcheck": {"Test": ["NONE"]}},
+        "LogDriver": {"Name": log_driver, "Options": _LOG_OPTIONS},
         "Placement": {"Constraints": list(constraints)}, "RestartPolicy": _ONCE,
     }  # fmt: skip
     spec = {

@@ -84,6 +84,7 @@ NEXT_PAGE = "touch -c {folder}; tail -c +{start} {folder}/reply | head -c {page}
 CLEAN_UP = "rm -rf {folder}"
 AWS_FAILURES = (254, 255)  # exit codes of `aws` after a refused call; version 1 has only the second one
 STDIN_TIMEOUT = 3.0  # seconds to wait for the first byte of the user's input
+Output = tuple[int, bytes, bytes]  # the exit code, stdout and stderr
 _log = logging.getLogger(__name__)
 
 
@@ -114,22 +115,29 @@ class SsmRunner:
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
         """Run `argv` and return its result, whatever the exit code. BootstrapError if it cannot run or times out."""
         if stdin:
-            return self._run_through_bucket(argv, stdin, timeout)
-        return self._result(argv, timeout, *self._run_command(_set_arguments(argv), argv, timeout))
+            return self.run_privately(argv, stdin=stdin, timeout=timeout)
+        return _decode(self._refuse_timeout(argv, timeout, self._run_command(_set_arguments(argv), argv, timeout)))
 
     def run_privately(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        """Like `run`, but AWS's history gets no readable arguments. Without stdin, a first command gets their password."""
-        if stdin:
-            return self._run_through_bucket(argv, stdin, timeout)
+        """Like `run`, but AWS's history gets no readable arguments."""
+        return _decode(self.run_for_bytes(argv, stdin, timeout))
+
+    def run_for_bytes(self, argv: Sequence[str], stdin: str, timeout: float) -> Output:
+        """Like `run_privately`, for output that may not be text."""
+        output = self._run_through_bucket(argv, stdin, timeout) if stdin else self._run_encrypted(argv, timeout)
+        return self._refuse_timeout(argv, timeout, output)
+
+    def _run_encrypted(self, argv: Sequence[str], timeout: float) -> Output:
+        """A first command gets the password for the arguments."""
         _, kept, errors = self._run_command(_set_arguments(["sh", "-c", KEEP_PASSWORD]), argv, RELAY_MARGIN)
         file, _, password = kept.strip().partition(b"\n")
         if not password:
             raise self._error(argv, f"did not run: {errors.decode(errors='replace').strip()}", "unreachable")
         text = encryption.encrypt(password, os.fsencode(shlex.join(argv)))
         decrypt = DECRYPT_ARGUMENTS.format(text=text, file=shlex.quote(file.decode()))
-        return self._result(argv, timeout, *self._run_command(decrypt, argv, timeout))
+        return self._run_command(decrypt, argv, timeout)
 
-    def _run_through_bucket(self, argv: Sequence[str], stdin: str, timeout: float) -> Result:
+    def _run_through_bucket(self, argv: Sequence[str], stdin: str, timeout: float) -> Output:
         with self.handover.request({"argv": list(argv), "stdin": stdin, "timeout": timeout}) as relay:
             code, stdout, stderr = self._run_command(_set_arguments(relay), argv, timeout + RELAY_MARGIN)
         if not stdout.startswith(STARTED):
@@ -137,15 +145,15 @@ class SsmRunner:
             what = f"`{format_command(argv)}` did not run: the machine cannot read it from the bucket: {cause}"
             fix = f"check that it reaches S3, and has the policy that `bootstrap iam FILE` prints; {WITHOUT_BUCKET}"
             raise BootstrapError(what, where=self.instance, fix=fix, code="unreachable")
-        return self._result(argv, timeout, code, stdout.removeprefix(STARTED), stderr)
+        return code, stdout.removeprefix(STARTED), stderr
 
-    def _result(self, argv: Sequence[str], timeout: float, code: int, stdout: bytes, stderr: bytes) -> Result:
-        if code == TIMED_OUT:
+    def _refuse_timeout(self, argv: Sequence[str], timeout: float, output: Output) -> Output:
+        if output[0] == TIMED_OUT:
             raise self._error(argv, f"timed out after {timeout:g} s", "timeout")
-        return Result(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
+        return output
 
-    def _run_command(self, set_arguments: str, shown: Sequence[str], timeout: float) -> tuple[int, bytes, bytes]:
-        """The exit code, stdout and stderr of the command that this shell code puts into `$@`. Errors name `shown`."""
+    def _run_command(self, set_arguments: str, shown: Sequence[str], timeout: float) -> Output:
+        """The output of the command that this shell code puts into `$@`. Errors name `shown`."""
         head, _, text = self._run_script(_script(set_arguments, timeout), shown, timeout).partition("\n")
         try:
             code, folder, announced, encrypted = head.split()
@@ -246,6 +254,11 @@ class SsmRunner:
         return BootstrapError(f"`{format_command(argv)}` {what}", where=self.instance, fix=fix, code=code)
 
 
+def _decode(output: Output) -> Result:
+    code, stdout, stderr = output
+    return Result(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
+
+
 def _script(set_arguments: str, timeout: float) -> str:
     return SCRIPT.format(
         timeout=timeout, set_arguments=set_arguments, key=encryption.public_key(), page=MAX_REPLY_LENGTH
@@ -268,13 +281,15 @@ def run_with_stdio(runner: SsmRunner, argv: Sequence[str], timeout: float) -> in
     """Run `argv` with this process's stdin, print its output at the end, and return its exit code."""
     stdin = _read_stdin(runner.instance)
     try:
-        result = runner.run_privately(argv, stdin=stdin, timeout=timeout)
+        code, stdout, stderr = runner.run_for_bytes(argv, stdin, timeout)
     except KeyboardInterrupt:
         runner.stop()
         raise
-    sys.stdout.write(result.stdout)
-    sys.stderr.write(result.stderr)
-    return result.code
+    for stream, data in ((sys.stdout, stdout), (sys.stderr, stderr)):
+        stream.flush()
+        stream.buffer.write(data)
+        stream.buffer.flush()
+    return code
 
 
 def _read_stdin(where: str) -> str:

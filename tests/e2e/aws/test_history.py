@@ -2,6 +2,9 @@
 
 import base64
 import json
+import os
+import subprocess
+import sys
 
 import pytest
 
@@ -82,6 +85,18 @@ def test_a_command_runs_on_a_machine_without_an_agent(face, cloud):
         assert face.ssh(node, "hostname").strip() == node
     finally:
         output_of(cloud.host(node), f"mv {AGENT}.away {AGENT}")
+
+
+def test_output_that_is_not_text_arrives_unchanged(face):
+    """It has a line that the engine splits, and no line break at its end."""
+    data = bytes(range(256)) * 4 + b"\xff" * 40_000 + b"\n\xe9"
+    script = f"echo {base64.b64encode(data).decode()} | base64 -d"
+
+    for verb, target in (("run", "shop_web"), ("ssh", face.leader())):
+        argv = [sys.executable, "-m", "bootstrap", verb, str(face.file), target, "--", "sh", "-c", script]
+        env = {**os.environ, **face.env}
+        done = subprocess.run(argv, env=env, stdin=subprocess.DEVNULL, capture_output=True, check=True, timeout=600)
+        assert done.stdout == data, verb
 
 
 def test_a_run_that_prints_20_mb_completes_with_slow_commands(face, cloud):

@@ -362,6 +362,13 @@ def test_a_refused_session_names_the_new_policy(monkeypatch: pytest.MonkeyPatch,
     assert open_terminal(runner, []) == code
 
 
+def test_output_that_is_not_text_is_passed_unchanged(world: World, monkeypatch, capsysbinary) -> None:
+    monkeypatch.setattr(sys, "stdin", None)
+
+    assert run_with_stdio(world.runner, ["sh", "-c", r"printf 'caf\351\r\n'; printf '\377' >&2"], 60.0) == 0
+    assert capsysbinary.readouterr() == (b"caf\xe9\r\n", b"\xff")
+
+
 @pytest.mark.parametrize("given", ["a secret\n", None], ids=["input", "silent pipe"])
 def test_the_users_stdin_reaches_the_command(world: World, monkeypatch, capsys, given) -> None:
     monkeypatch.setattr("bootstrap.providers.aws.runner.STDIN_TIMEOUT", 0.01)
