@@ -78,10 +78,8 @@ def session_policy(partition: str, cluster: str, bucket: str) -> str:
     KMS, because a read of `/` ignores denials for the paths below it. STS limits the compressed size of a policy to an
     undocumented value, so this one is short.
     """
-    parameters, whole = (
-        f"arn:{partition}:ssm:*:*:parameter{parameter_path(cluster, '*', '*')}",
-        f"arn:{partition}:s3:::{bucket}",
-    )
+    parameters = f"arn:{partition}:ssm:*:*:parameter{parameter_path(cluster, '*', '*')}"
+    whole = f"arn:{partition}:s3:::{bucket}"
     of_machines = ["autoscaling:*", "ebs:*", "ec2:*", "ec2-instance-connect:*", "iam:*", "kms:*", "ssm:*"]
     denials: list[dict[str, Any]] = [
         {"Action": ["s3:*", "ssm:*"], "Resource": [f"{whole}/{cluster}/*", parameters]},

@@ -143,8 +143,19 @@ def _check_subnetwork(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
         command = f"gcloud compute networks subnets list --network {network} --project {project}"
         yield fail(NETWORK_CHECK, what, f"correct `gcp.network` or `gcp.region`; `{command}` lists the subnetworks")
         return
-    cidrs = [entry["ipCidrRange"] for entry in (raw, *(raw.get("secondaryIpRanges") or ())) if "ipCidrRange" in entry]
-    yield from check_ranges(cluster, f"the subnetwork {last_part(path)}", cidrs)
+    others = [other for other in _list_subnetworks(gcp, path) if other["network"] == raw["network"]]
+    for name, subnetwork in {entry["name"]: entry for entry in (raw, *others)}.items():
+        ranges = (subnetwork, *(subnetwork.get("secondaryIpRanges") or ()))
+        cidrs = [entry["ipCidrRange"] for entry in ranges if "ipCidrRange" in entry]
+        yield from check_ranges(cluster, f"the subnetwork {name}", cidrs)
+
+
+def _list_subnetworks(gcp: Gcp, path: str) -> list[dict[str, Any]]:
+    """Those in the project and region of this one. A user of a shared VPC may be allowed to see only their own."""
+    try:
+        return gcp.list_all(path.rpartition("/")[0])
+    except GcpError:
+        return []
 
 
 def _check_tunnel_permission(gcp: Gcp) -> Iterator[Finding]:

@@ -211,6 +211,25 @@ def test_a_rule_from_the_group_of_a_pool_stays_until_the_plan_deletes_that_pool(
     assert "rules.9100/tcp from prod-pool-web: allowed -> (unset)" in lines(account.plan())
 
 
+def test_a_rule_that_refers_to_a_deleted_group_is_named_without_a_wait(account):
+    database, web = account.new_group("database"), account.ids["security_groups"]["prod-pool-web"]
+    rule = {"IpProtocol": "tcp", "FromPort": 5432, "ToPort": 5432, "UserIdGroupPairs": [{"GroupId": web}]}
+    added = account.ec2("authorize_security_group_ingress", GroupId=database, IpPermissions=[rule])
+    rule_id = added["SecurityGroupRules"][0]["SecurityGroupRuleId"]
+    (group,) = (own for own in account.open().existing() if own.key == "security-group/prod-pool-web")
+    began = account.cloud.now()
+
+    with pytest.raises(BootstrapError) as caught:
+        group.delete()
+
+    assert f"-ingress --region {REGION} --group-id {database} --security-group-rule-ids {rule_id}`" in caught.value.fix
+    assert account.cloud.now() - began < 60
+    account.ec2("revoke_security_group_ingress", GroupId=database, SecurityGroupRuleIds=[rule_id])
+    account.inventory["pools"] = {}
+    sharing.up(account.open())
+    assert "prod-pool-web" not in account.ids["security_groups"]
+
+
 def test_the_bucket_keeps_the_tags_and_lifecycle_rules_of_others(account):
     account.inventory["version"] = 1
     account.open().change_control(lambda control: {**control, "inventory_version": 1})

@@ -213,6 +213,17 @@ def test_a_subnetwork_in_the_range_of_the_overlay_networks_is_refused_with_versi
     assert problems(project, strict) == []
 
 
+def test_another_subnetwork_of_the_network_in_that_range_is_refused_too(project):
+    strict = replace(in_own_network(project), version=2)
+    databases = {"name": "databases", "network": "global/networks/corp", "ipCidrRange": "10.200.0.0/24"}
+    project.gcp.request("POST", "/compute/v1/projects/demo-project/regions/europe-west3/subnetworks", databases)
+    project.gcp.settle(30)
+
+    assert "10.200.0.0/24 of the subnetwork databases" in refusal(project, strict)
+    project.gcp.fault("forbidden", "compute.subnetworks.list")
+    assert problems(project, strict) == []
+
+
 def test_a_running_cluster_is_not_refused_for_a_new_policy(project):
     project.up(PROD)
     project.gcp.settle(60)

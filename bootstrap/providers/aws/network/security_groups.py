@@ -111,7 +111,27 @@ class SecurityGroup(Ec2Resource):
             for rule in find_rules(self.context, names, names):
                 if rule.peer == group != rule.group:
                     remove_rule(self.context, rule)
+            self._refuse_references(group, names)
             delete_when_unused(self.context, "delete_security_group", GroupId=group)
+
+    def _refuse_references(self, group: str, own: Collection[str]) -> None:
+        """AWS deletes no group to which a rule refers, and waiting does not help if that rule belongs to others."""
+        listed = self.context.aws.list_all("ec2", GROUPS.operation, GROUPS.answer)
+        others = [raw["GroupId"] for raw in listed if raw["GroupId"] not in own and group in _list_peers(raw)]
+        if rules := [rule for rule in find_rules(self.context, others, {}) if rule.peer == group]:
+            what = f"{group} cannot be deleted, because rules of {', '.join(others)} refer to it"
+            fix = f"run {' and '.join(_advise_removal(self.context, rule) for rule in rules)}, then the same command again"
+            raise BootstrapError(what, where=f"security-group {self.name}", fix=fix, code="aws_in_use")
+
+
+def _list_peers(group: Mapping[str, Any]) -> list[str]:
+    rules = (*group.get("IpPermissions", ()), *group.get("IpPermissionsEgress", ()))
+    return [pair.get("GroupId") for rule in rules for pair in rule.get("UserIdGroupPairs", ())]
+
+
+def _advise_removal(context: AwsContext, rule: Rule) -> str:
+    command = f"aws ec2 revoke-security-group-{'egress' if rule.outbound else 'ingress'} --region {context.aws.region}"
+    return f"`{command} --group-id {rule.group} --security-group-rule-ids {rule.id}`"
 
 
 def nodes_group(cluster: str) -> str:
