@@ -8,6 +8,7 @@ import pytest
 from bootstrap.agent.aws.stores import parameter_path
 from bootstrap.agent.gcp.stores import secret_id
 from bootstrap.agent.identity.firewall import PORT
+from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Role
 from bootstrap.providers.object_store import SECRETS
 from tests.e2e.clouds import sdks
@@ -47,7 +48,7 @@ volumes: {{files: {{}}}}
 
 
 class AwsAccount:
-    """The user's bucket, and a role that may use it."""
+    """The user's bucket, and a role that may use all buckets and parameters."""
 
     token = parameter_path("prod", "worker", SECRETS[Role.WORKER][0])
 
@@ -56,7 +57,7 @@ class AwsAccount:
         lab.client("s3").create_bucket(Bucket=BUCKET, CreateBucketConfiguration={"LocationConstraint": lab.region})
         trust = self._allow(Principal={"Service": "lambda.amazonaws.com"}, Action="sts:AssumeRole")
         self.identity = self._iam.create_role(RoleName=NAME, AssumeRolePolicyDocument=trust)["Role"]["Arn"]
-        policy = self._allow(Action="s3:*", Resource=[f"arn:aws:s3:::{BUCKET}", f"arn:aws:s3:::{BUCKET}/*"])
+        policy = self._allow(Action=["s3:*", "ssm:*", "kms:*"], Resource="*")
         self._iam.put_role_policy(RoleName=NAME, PolicyName="files", PolicyDocument=policy)
 
     def _allow(self, **statement):
@@ -191,7 +192,12 @@ def watch_reboot(host, cloud):
     sh(host, "systemctl --no-block reboot")
 
     def has_restarted():
-        lines = sh(host, f'[ "$({started})" != {before} ] && docker logs --since "$({started})" watch').stdout
+        try:
+            lines = sh(host, f'[ "$({started})" != {before} ] && docker logs --since "$({started})" watch').stdout
+        except BootstrapError as error:
+            if error.code != "host_off":
+                raise
+            return False
         return len(lines.split()) >= 4
 
     eventually("the container runs again", has_restarted, 600)
