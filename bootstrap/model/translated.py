@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hashlib
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -10,6 +12,7 @@ from typing import NamedTuple
 FILES = "files"  # a file or a folder that travels with the release
 EMPTY = "empty"  # a folder without files that is only read
 DATA = "data"  # a folder that becomes a volume
+_PLAIN_PATH = re.compile(r"[a-z0-9_/-]{0,59}[a-z0-9]")
 
 
 class ClosedPort(NamedTuple):
@@ -47,3 +50,22 @@ class Translated:
     once: tuple[str, ...] = ()  # the services that run again in each release if they have ended
     free: tuple[str, ...] = ()  # the services that wait for no other, not even indirectly
     stages: tuple[Stage, ...] = ()  # each after those that it needs
+
+
+def name_folder(path: str) -> str:
+    """The key of the volume for a folder such as ./data."""
+    return name_after("folder", path.removeprefix("./"))
+
+
+def name_after(prefix: str, path: str) -> str:
+    """A name for a volume that no other path gets, such as `folder.data.db` for data/db."""
+    if _PLAIN_PATH.fullmatch(path):
+        return f"{prefix}.{path.replace('/', '.')}"
+    return f"{prefix}.{abbreviate(path, 40)}"
+
+
+def abbreviate(text: str, length: int) -> str:
+    """The last letters and digits of a text, and its digest. It has at most `length` characters, or only the digest."""
+    digest = hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:8]
+    words = "-".join([*re.findall("[a-z0-9]+", text.lower()), digest])
+    return words[-max(length, len(digest)) :].lstrip("-")

@@ -10,10 +10,9 @@ from bootstrap.agent.health import Note, shorten_list
 from bootstrap.agent.protocol.homes import FOLDER, is_database_folder
 from bootstrap.core.data.survey import DataSurvey
 from bootstrap.errors import BootstrapError
-from bootstrap.inventory.compose.translations.storage import name_folder
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.resource import Action, Change, Plan
-from bootstrap.model.translated import DATA, EMPTY, FILES, AddedVolume
+from bootstrap.model.translated import DATA, EMPTY, FILES, AddedVolume, name_folder
 from bootstrap.swarm.anonymous import ask_anonymous
 from bootstrap.swarm.view import View
 

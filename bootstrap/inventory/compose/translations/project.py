@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -14,8 +12,6 @@ from bootstrap.inventory.compose.merged import Merged, Service
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.translations.sources import Source
 from bootstrap.model.translated import AddedVolume, ClosedPort
-
-_PLAIN_PATH = re.compile(r"[a-z0-9_/-]{0,59}[a-z0-9]")
 
 
 @dataclass
@@ -65,17 +61,3 @@ def is_single(service: Service) -> bool:
     """Whether it has at most one task."""
     is_replicated = service.text("deploy.mode") in {"", "replicated"}
     return is_replicated and service.text("deploy.replicas") in {"", "0", "1"} and not find_limits(service)
-
-
-def name_after(prefix: str, path: str) -> str:
-    """A name for a volume that no other path gets, such as `folder.data.db` for data/db."""
-    if _PLAIN_PATH.fullmatch(path):
-        return f"{prefix}.{path.replace('/', '.')}"
-    return f"{prefix}.{abbreviate(path, 40)}"
-
-
-def abbreviate(text: str, length: int) -> str:
-    """The last letters and digits of a text, and its digest. It has at most `length` characters, or only the digest."""
-    digest = hashlib.sha256(text.encode(errors="surrogateescape")).hexdigest()[:8]
-    words = "-".join([*re.findall("[a-z0-9]+", text.lower()), digest])
-    return words[-max(length, len(digest)) :].lstrip("-")

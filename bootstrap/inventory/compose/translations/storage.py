@@ -15,15 +15,13 @@ from bootstrap.inventory.compose.mounts import Mount, read_mounts
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.translations.project import (
     Project,
-    abbreviate,
     create_node,
     is_single,
-    name_after,
     with_value,
     without_keys,
 )
 from bootstrap.inventory.compose.translations.sources import Content, Source
-from bootstrap.model.translated import DATA, AddedVolume
+from bootstrap.model.translated import DATA, AddedVolume, abbreviate, name_after, name_folder
 
 _MAX_OBJECT_NAME = 60  # characters; swarm allows 64, and the agent appends a number
 _TMPFS_DEFAULTS = ("rw", "noexec", "nosuid", "nodev")
@@ -108,11 +106,6 @@ def mount_sources(service: Service, project: Project) -> Service:
     for kind, added in references.items():
         service = with_value(service, kind, [*service.references(kind), *added]) if added else service
     return _with_mounts(service, mounts)
-
-
-def name_folder(path: str) -> str:
-    """The key of the volume for a folder such as ./data."""
-    return name_after("folder", path.removeprefix("./"))
 
 
 def drop_timezone(service: Service, _: Project) -> Service:
