@@ -284,6 +284,17 @@ def test_each_byte_of_the_output_is_sent_once(cluster):
     assert pieces == [("stdout", b"a\n"), ("stdout", b"b\n"), ("stderr", b"c\n"), ("stdout", b"d")]
 
 
+@pytest.mark.parametrize(
+    ("driver", "text", "is_damaged"),
+    [("json-file", "\0\ufffd", True), ("json-file", "caf\ufffd", False), ("local", "\0\ufffd", False)],
+)
+def test_binary_output_that_the_log_has_changed_is_marked(cluster, monkeypatch, driver, text, is_damaged):
+    monkeypatch.setattr(start, "_choose_log_driver", lambda _: driver)
+    start.start_job(cluster.context, "job", {"service": "shop_web", "overrides": {}, "logins": {}})
+    cluster.log["stdout"].append((1, text))
+    assert watch.watch_job(cluster.context, "job", {}).get("damaged", False) == is_damaged
+
+
 STAGED = """\
 services:
   db: {image: "db:2"}

@@ -12,6 +12,7 @@ from bootstrap.agent.logs.containers import read_task_log
 from bootstrap.agent.protocol.jobs import Cursor, JobState
 from bootstrap.agent.stacks import leases, runner
 from bootstrap.agent.stacks.migrations import find_job
+from bootstrap.agent.swarm.services import Service
 
 _WAIT_TIME = 5.0  # seconds, after which the command line asks again
 _POLL_INTERVAL = 0.25  # seconds
@@ -26,7 +27,7 @@ def watch_job(context: Context, name: str, cursor: Cursor | None = None) -> JobS
     while job := find_job(context.engine, name):
         state = runner.describe_state(context, job)  # first, so that the output of an ended job is complete
         if cursor is not None:
-            state = _add_output(context.engine, job.id, state, dict(cursor))
+            state = _mark_damage(job, _add_output(context.engine, job.id, state, dict(cursor)))
         if state["ended"] or state.get("output") or context.clock.now() >= end:
             return state
         context.clock.sleep(_POLL_INTERVAL)
@@ -44,6 +45,14 @@ def _add_output(engine: Engine, job: str, state: JobState, cursor: Cursor) -> Jo
     pieces = sorted((piece for page, _ in pages for piece in page), key=lambda piece: piece[0])
     output = [(stream, base64.b64encode(data).decode()) for _, stream, data in pieces]
     return {**state, "ended": state["ended"] and not any(more for _, more in pages), "output": output, "cursor": cursor}
+
+
+def _mark_damage(job: Service, state: JobState) -> JobState:
+    """json-file replaces bytes that are not UTF-8. Output without a null byte is a text, which stays readable."""
+    if job.template.raw.get("LogDriver", {}).get("Name") != "json-file":
+        return state
+    stdout = b"".join(base64.b64decode(data) for stream, data in state.get("output", ()) if stream == "stdout")
+    return {**state, "damaged": True} if b"\0" in stdout and "\ufffd".encode() in stdout else state
 
 
 def _read_stream(engine: Engine, task: str, stream: str, cursor: Cursor) -> tuple[list[_Piece], bool]:

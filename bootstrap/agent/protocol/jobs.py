@@ -48,6 +48,7 @@ class JobState(TypedDict):
     output: NotRequired[list[tuple[str, str]]]  # the stream and the data in base64, in the order of time
     cursor: NotRequired[Cursor]
     incomplete: NotRequired[bool]  # its node has not sent the rest of the output
+    damaged: NotRequired[bool]  # this part of stdout is binary, and Docker's log has changed it
 
 
 class Migrations(TypedDict):

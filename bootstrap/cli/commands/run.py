@@ -94,7 +94,9 @@ def _require_deployed(stack: Stack, view: View) -> Stack:
 def _follow(run: Run, agent: Agent, job: str) -> tuple[JobState, dict[str, bytearray]]:
     """The last state. The output is printed, or with `-o json` returned by stream."""
     output = {"stdout": bytearray(), "stderr": bytearray()}
+    is_damaged = False
     for state in follow_job(agent, job, with_output=True):
+        is_damaged |= state.get("damaged", False)
         for stream, encoded in state.get("output", ()):
             data = base64.b64decode(encoded)
             if run.json:
@@ -103,6 +105,11 @@ def _follow(run: Run, agent: Agent, job: str) -> tuple[JobState, dict[str, bytea
                 run.put(data, line=False)
             else:
                 click.echo(data, err=True, nl=False)
+    if is_damaged and state["code"] == 0 and not run.json:
+        what = "the command has run, but the log of Docker 20.10 has damaged its binary output"
+        raise BootstrapError(
+            what, where=state["node"], fix="let it print text, such as with `base64`", code="command_failed"
+        )
     return state, output
 
 
