@@ -14,6 +14,7 @@ from .context import Context
 from .engine import routes
 from .engine.api import SOCKET, Engine
 from .errors import Attempts
+from .identity import unit as identity
 from .logs import state as logs_state
 from .loops import list_stalled
 from .member import data_disk
@@ -104,7 +105,9 @@ class Reporter:
         context, usage = self._context, self._meter.read()
         return {
             "usage": usage,
-            "faults": sorted({*find_disk_faults(context, usage), *self._network.faults}),
+            "faults": sorted(
+                {*find_disk_faults(context, usage), *self._network.faults, *identity.find_faults(context)}
+            ),
             "data_disk": data_disk.report(context) if context.config.get("data") else None,
             "logs": logs_state.report(context),
             "killed_in": self._tasks.killed_in,

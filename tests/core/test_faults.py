@@ -133,3 +133,10 @@ def test_the_hidden_part_of_a_wide_route_is_a_note(cluster):
 
     (note,) = (note for note in status["notes"] if note["code"] == "route_hidden")
     assert ("172.18.0.0/16 of its route 172.16.0.0/12" in note["message"], status["problems"]) == (True, [])
+
+
+def test_a_node_without_credentials_is_not_healthy(cluster):
+    session, world, worker = cluster
+    world.reports[worker] = machine_state(faults=["no_credentials"])
+    (problem,) = session.survey().document["problems"]
+    assert (problem["code"], problem["node"], "bootstrap doctor" in problem["fix"]) == ("no_credentials", worker, True)

@@ -114,6 +114,9 @@ def _list_possible(facts: Facts, name: str, state: MachineState) -> Iterator[Pro
     fix = f"reboot the machine, which checks and repairs the file system; {on_node('dmesg')} shows the error"
     yield Problem("disk_failed", name, "the disk of its engine is read-only", fix)
 
+    fix = f"`{facts.command('doctor')}` shows the cause, such as a trust that is missing"
+    yield Problem("no_credentials", name, "its containers get no credentials for their `identity`", fix)
+
     cut_off = "so its containers cannot reach the outside"
     fix = f"run {on_node('sysctl -w net.ipv4.ip_forward=1')}, and correct the file in /etc/sysctl.d that sets it to 0"
     yield Problem("forwarding_off", name, f"its kernel forwards no packets, {cut_off}", fix)

@@ -8,7 +8,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine import dockerd
 from bootstrap.agent.errors import AgentError, Attempts, log
 from bootstrap.agent.files import read_json
-from bootstrap.agent.protocol.machine import IdentityState
+from bootstrap.agent.protocol.machine import Fault, IdentityState
 from bootstrap.agent.protocol.names import AGENT_PROGRAM, IDENTITY_UNIT
 
 from . import firewall
@@ -63,6 +63,12 @@ def report(context: Context) -> IdentityState:
         "valid_s": max(0, round(state.get("expires", 0) - context.clock.wall())) if is_running else 0,
         "error": state.get("error", "") if is_running else f"{_SERVICE} does not run",
     }
+
+
+def find_faults(context: Context) -> list[Fault]:
+    """A failed renewal is no fault while the present credentials are valid."""
+    has_expired = context.config.get("identity") and not report(context)["valid_s"]
+    return ["no_credentials"] if has_expired else []
 
 
 def state_file(context: Context) -> str:

@@ -25,9 +25,11 @@ FAILURE_LIMIT = 300.0  # seconds for which a loop of the agent may fail, or a no
 # disk_full and inodes_full: of the engine's disk. disk_failed: that disk is read-only. firewall_missing: Docker's rules are
 # gone. forwarding_off: the kernel forwards no packets. bridge_down: the bridge that connects containers to the outside.
 # network_blocked: none of these applies, but containers get no answers where the host gets some.
+# no_credentials: the machine has an `identity`, but no valid credentials for it.
 Fault = Literal[
-    "disk_full", "inodes_full", "disk_failed", "firewall_missing", "forwarding_off", "bridge_down", "network_blocked"
-]
+    "disk_full", "inodes_full", "disk_failed", "firewall_missing", "forwarding_off", "bridge_down", "network_blocked",
+    "no_credentials",
+]  # fmt: skip
 # What a service has in anonymous volumes on one node, in the answer of `reported-volumes`.
 NONE = "none"
 SCRATCH = "scratch"  # its anonymous volumes are empty, or at a path such as /tmp

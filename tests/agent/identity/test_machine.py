@@ -123,7 +123,9 @@ def test_each_round_restores_the_rules_and_publishes_no_secret(system, context):
     assert system.rules == list(firewall.RULES)
     assert unit.report(context) == {"identity": "shop", "valid_s": 3600, "error": ""}
     assert "hunter" not in read_file(unit.state_file(context))
+    assert unit.find_faults(context) == []
     system.active.clear()
+    assert unit.find_faults(context) == ["no_credentials"]
     assert unit.report(context) == {
         "identity": "shop",
         "valid_s": 0,

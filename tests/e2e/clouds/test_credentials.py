@@ -13,7 +13,7 @@ from tests.e2e.clouds.test_identity import LIFETIME, NAME, AwsAccount, GcpAccoun
 from tests.e2e.face import eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(3000)]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.prerelease, pytest.mark.timeout(3000)]
 
 OTHERS = """\
 hooks: {{pre_join: [image.sh]}}

@@ -80,9 +80,9 @@ class GcpAccount:
         lab.ask("PUT", f"storage/v1/b/{BUCKET}/iam", {"bindings": [binding]})
 
     def trust(self, printed):
-        for one in printed["bindings"]:
-            policy = {"bindings": [{"role": one["role"], "members": [one["member"]]}]}
-            self._lab.ask("POST", f"v1/{one['resource']}:setIamPolicy", {"policy": policy})
+        (resource,) = {binding["resource"] for binding in printed["bindings"]}
+        bindings = [{"role": binding["role"], "members": [binding["member"]]} for binding in printed["bindings"]]
+        self._lab.ask("POST", f"v1/{resource}:setIamPolicy", {"policy": {"bindings": bindings}})
 
 
 class Shop:
@@ -138,11 +138,15 @@ def test_containers_get_the_pools_identity_and_never_that_of_their_machine(cloud
 
 def check_trust(shop):
     assert shop.ask_doctor() == ["fail", "fail"]
+    eventually(
+        "the problem", lambda: [problem["code"] for problem in shop.face.status()["problems"]] == ["no_credentials"]
+    )
     assert shop.ask_sdk() is None
     assert shop.ask_sdk("--network host")["token"] == 200  # so the program does ask for the right token
     shop.account.trust(shop.face.json("iam")["trust"][shop.account.identity])
     eventually("the identity", shop.require_identity)
     assert shop.ask_doctor() == ["ok", "ok"]
+    shop.face.healthy()
 
 
 def check_other_machine(shop):
