@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -167,7 +168,9 @@ class Runner(provider.FakeRunner):
         world = self.world
         if argv == LIST_COMMAND or tuple(argv[:3]) == AGENT_COMMAND or stdin.startswith('{"agent"'):
             result = super().run(argv, stdin=stdin)
-            return world.rotation if "rotate" in argv else result
+            if "rotate" not in argv:
+                return result
+            return world.rotation if world.rotation.code else self.answer(["rotate"], json.loads(world.rotation.stdout))
         world.touch(f"run {self.hostname} {list(argv)}")
         return world.answers.get(self.hostname) or world.answers.get(argv[0]) or Result(0, "ok\n")
 

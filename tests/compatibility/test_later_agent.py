@@ -20,7 +20,7 @@ from tests.agent.fakes import formed_cluster
 from tests.core.backed_up import backed_up
 from tests.fakes.agent import AgentRunner
 from tests.fakes.agent_provider import AgentProvider, open_on_agents
-from tests.fakes.later import UNKNOWN, find_answer_type, with_unknown_keys
+from tests.fakes.later import UNKNOWN, find_types, with_unknown_keys
 from tests.fakes.provider import FakeRunner
 
 pytestmark = pytest.mark.linux
@@ -54,7 +54,7 @@ class LaterRunner:
         if not result.stdout:
             return result
         words = tuple(argv[3 if tuple(argv[:3]) == AGENT_COMMAND else 4 :])
-        answer = with_unknown_keys(json.loads(result.stdout), find_answer_type(words))
+        answer = with_unknown_keys(json.loads(result.stdout), find_types(words)[1])
         return Result(result.code, json.dumps(answer))
 
 
@@ -102,7 +102,8 @@ def test_the_unknown_key_reaches_each_depth_but_no_map(tmp_path):
 
 
 def test_backups_of_data_have_an_empty_plan_and_the_same_status(monkeypatch):
-    session, _, _ = backed_up(monkeypatch)
+    session, world, _ = backed_up(monkeypatch)
+    world.keys_added = (UNKNOWN,)
     before = session.survey().document
     usual = FakeRunner._do
 

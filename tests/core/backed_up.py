@@ -8,6 +8,8 @@ from types import SimpleNamespace
 
 from bootstrap.agent.commands import verbs
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.protocol.documents import select_known
+from bootstrap.agent.protocol.machine import MachineState
 from bootstrap.errors import BootstrapError
 from bootstrap.model.backups import DataBackups
 from tests.agent.backups.swarm import ITEMS, VALUES, Swarm
@@ -30,7 +32,8 @@ def backed_up(monkeypatch):
             answer = usual(runner, verb, rest, document)
             if verb == "status" and answer["swarm"]:
                 answer["swarm"]["backups"] = swarm.report()
-                answer["swarm"]["machines"] = {**answer["swarm"]["machines"], "w1": swarm.machine}
+                state = select_known({"disk_contents": [], **swarm.machine}, MachineState)
+                answer["swarm"]["machines"] = {**answer["swarm"]["machines"], "w1": state}
             return answer
         if rest[0] == "wait":
             swarm.settle()

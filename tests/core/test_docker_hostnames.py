@@ -81,7 +81,7 @@ def test_the_full_disk_of_the_responding_manager_is_reported_once(session):
 
 
 def test_notes_name_the_machines(session, world):
-    world.nodes["prod-web-1"] |= {"emptying": True, "engine": "29.1.3"}
+    world.nodes["prod-web-1"] |= {"emptying": "the node is drained", "engine": "29.1.3"}
     world.nodes["prod-web-2"] |= {"engine": "28.5.2"}
     facts = read_facts(session)
 

@@ -13,6 +13,7 @@ from bootstrap.core.wait.blockers import ELECTION_TIMEOUT
 from bootstrap.errors import BootstrapError
 from tests.core.formed import formed
 from tests.fakes.provider import World
+from tests.fakes.report import without_swarm
 
 
 def electing(monkeypatch: pytest.MonkeyPatch, until: float) -> tuple[Session, World]:
@@ -89,7 +90,7 @@ def test_ask_fails_at_once_without_a_majority(monkeypatch: pytest.MonkeyPatch) -
 def test_ask_fails_at_once_if_the_engine_is_stopped(monkeypatch: pytest.MonkeyPatch) -> None:
     """An election does not start an engine, so the error is raised immediately."""
     one, _ = formed(managers=1)
-    down = {"swarm": None, "state": "error", "problems": [{"code": "engine_down", "what": "refused"}]}
+    down = without_swarm("error", "engine_down", "refused")
     monkeypatch.setattr(World, "status", lambda world, hostname: down)
     began = one.clock.now()
 

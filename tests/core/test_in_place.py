@@ -21,6 +21,7 @@ from bootstrap.providers.base import Fault
 from bootstrap.swarm import containers
 from tests.cli.commands.test_silent_nodes import FakeTime
 from tests.core.test_replace import KilledError, watched
+from tests.fakes.agent import real_network
 from tests.fakes.engines import HOLD, HostRunner, Packages, Racks, racks, with_docker
 
 OLD = """\
@@ -423,7 +424,10 @@ def test_an_engine_that_is_newer_than_the_cluster_s_default_stays() -> None:
 
 def test_an_engine_that_separates_encrypted_networks_is_refused() -> None:
     one, found = racks(1, web=Size.of(2))
-    found.world.networks["app"] = {"name": "app", "encrypted": True, "ours": False, "subnet": "10.200.9.0/24"}
+    found.world.networks["app"] = {
+        **real_network({"name": "app", "encrypted": True, "subnet": "10.200.9.0/24"}),
+        "ours": False,
+    }
     pinned = with_docker(one, packages=Source.DOCKER_CE, version="29.1.3")
 
     with pytest.raises(BootstrapError, match="encrypted networks") as caught:

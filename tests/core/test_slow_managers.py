@@ -14,13 +14,14 @@ from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Fault
 from tests.core.formed import change, formed
 from tests.fakes.provider import World
+from tests.fakes.report import without_swarm
 
 STATES = {
-    "slow": {"swarm": None, "state": "error", "problems": [{"code": "engine_slow", "what": "timed out"}]},
-    "leaderless": {"swarm": None, "state": "active", "problems": [{"code": "engine_no_quorum", "what": "no leader"}]},
-    "booted": {"swarm": None, "state": "pending", "problems": [{"code": "engine_no_quorum", "what": "no leader"}]},
-    "wiped": {"swarm": None, "state": "inactive", "problems": []},
-    "down": {"swarm": None, "state": "error", "problems": [{"code": "engine_down", "what": "refused"}]},
+    "slow": without_swarm("error", "engine_slow", "timed out"),
+    "leaderless": without_swarm("active", "engine_no_quorum", "no leader"),
+    "booted": without_swarm("pending", "engine_no_quorum", "no leader"),
+    "wiped": without_swarm("inactive"),
+    "down": without_swarm("error", "engine_down", "refused"),
 }
 
 

@@ -28,6 +28,8 @@ from bootstrap.remote.runner import Result
 from tests.dashboard.engine import GIB, SimulatedEngine
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, pool
+from tests.fakes.declared import check_answer
+from tests.fakes.machine_report import QUIET_LOGS
 from tests.fakes.provider import FakeProvider, FakeRunner
 
 PORTAL, REGISTRY = "customer-portal", "123456789012.dkr.ecr.eu-central-1.amazonaws.com"
@@ -81,13 +83,12 @@ class Runner:
 
     def run(self, argv, *, stdin="", timeout=60.0):
         provider, world = self.provider, self.provider.world
+        runner = FakeRunner(world, self.hostname)
         if argv[3] == "logs-state":
             world.calls.append((argv[3], self.hostname))
-            return Result(
-                0, json.dumps({"running": False, "error": "", "failing_s": 0, "waiting_bytes": 0, "lost": None})
-            )
+            return runner.answer(["logs-state"], {**QUIET_LOGS, "running": False})
         if argv[3] not in {"workload", "usage"} or world.machines[self.hostname].state == "stopped":
-            return FakeRunner(world, self.hostname).run(argv, stdin=stdin)
+            return runner.run(argv, stdin=stdin)
         world.calls.append((argv[3], self.hostname))
         if self.hostname in provider.old:
             return Result(2, "", "agent: error: argument VERB: invalid choice")
@@ -98,6 +99,8 @@ class Runner:
             )
         except AgentError as error:
             return Result(1, json.dumps({"error": {"code": error.code, "what": error.what}}))
+        if given.verb == "usage":
+            check_answer(["usage"], found, lacking=("inodes",))  # as from an older agent
         return Result(0, json.dumps(found))
 
 

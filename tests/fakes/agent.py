@@ -7,9 +7,16 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 
-from bootstrap.agent.commands import verbs
+from bootstrap.agent.commands import handlers, verbs
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import AgentError
+from bootstrap.agent.recovery import backup
+from bootstrap.agent.stacks import deploy, record
+from bootstrap.agent.stacks.report import describe_stacks
+from bootstrap.agent.stacks.volumes import describe_user
+from bootstrap.agent.swarm import networks
+from bootstrap.agent.swarm.services import parse_service
+from bootstrap.agent.this_node import observe
 from bootstrap.remote.agent import AGENT_COMMAND
 from bootstrap.remote.runner import Result
 from bootstrap.swarm.containers import LIST_COMMAND
@@ -36,21 +43,58 @@ class AgentRunner:
             return Result(1, json.dumps({"error": failure}))
 
 
-def _ask_new_manager():
-    """The answer of `status` from the only manager of a new swarm. It writes no file, and starts no loop."""
+def _start_manager():
+    """The context of the only manager of a new swarm. It writes no file, and starts no loop."""
     (host,) = Cluster(Path("/nonexistent"), managers=1).hosts.values()
     host.engine.ca_file = None
     body = {"Availability": "active", "DefaultAddrPool": ["10.200.0.0/16"], "SubnetSize": 24, "DataPathPort": 4789}
     host.engine.request("POST", "/swarm/init", {**body, "Spec": {}})
-    return AgentRunner(host.context).run([*AGENT_COMMAND, "status"]).stdout
+    return host.context
 
 
-_STATUS = _ask_new_manager()
+_STATUS = AgentRunner(_start_manager()).run([*AGENT_COMMAND, "status"]).stdout
+NO_WORKLOAD = AgentRunner(_start_manager()).run([*AGENT_COMMAND, "workload"]).stdout
 
 
 def real_status():
-    """A copy of that answer, in which fakes change the values that they simulate."""
+    """The answer of such a manager, in which fakes change the values that they simulate."""
     return json.loads(_STATUS)
+
+
+def real_network(wanted):
+    """The entry in the report after `network-create` with this request."""
+    context = _start_manager()
+    handlers.create_network(context, wanted)
+    return networks.read(context.engine, context.config["cluster"])[0]
+
+
+def real_stack(name, wanted):
+    """The entry in the report after `stack-deploy` with this request. Docker's client has not created any services."""
+    engine = _start_manager().engine
+    record.write(engine, name, deploy._done_record(deploy.claim(engine, name), wanted, {}, []))
+    return with_values(describe_stacks(engine, [])[0], deployed_at=None)  # that manager has another clock
+
+
+def real_backup(archive):
+    """The description of a backup."""
+    context = _start_manager()
+    return backup._describe(context, context.store.read()[0], observe(context), archive, autolock=False)
+
+
+def real_backup_record(kept):
+    """The answer of `backup --kept`."""
+    return handlers.record_backup(_start_manager(), kept)
+
+
+def real_user(name, volumes):
+    """The entry in the answer of `mounted` for an unpinned service that writes to these volumes."""
+    mounts = [{"Type": "volume", "Source": volume, "Target": f"/{volume}"} for volume in volumes]
+    spec = {
+        "Name": name,
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}},
+    }
+    return describe_user(parse_service({"Spec": spec}))
 
 
 def with_values(answer, **values):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -16,6 +15,7 @@ from bootstrap.remote.runner import Result
 from bootstrap.swarm.containers import LIST_COMMAND
 from tests.core.formed import formed
 from tests.fakes.provider import FakeProvider, FakeRunner, World
+from tests.fakes.report import report
 
 HOLD = "bootstrap.hold"
 
@@ -90,9 +90,9 @@ class HostRunner(FakeRunner):
             assert stdin.endswith('main "$@"\n')
             return self._step(host, argv[4], [*argv[5:]])
         if argv[3:5] == ["status", "--local"]:
-            return Result(0, json.dumps({"state": "error" if host.broken else "active"}))
+            return self.answer(argv[3:], report(state="error" if host.broken else "active"))
         if "--upgrade" in argv:
-            return Result(0, json.dumps(self._change_service(argv[3], argv[4])))
+            return self.answer(argv[3:], self._change_service(argv[3], argv[4]))
         return super().run(argv, stdin=stdin, timeout=timeout)
 
     def _step(self, host: Packages, step: str, options: list[str]) -> Result:

@@ -21,7 +21,7 @@ def with_unknown_keys(value, form):
     """`form` is the declared type of the value. It tells records from maps, whose keys are names."""
     origin, arguments = typing.get_origin(form), typing.get_args(form)
     if typing.is_typeddict(form) and isinstance(value, dict):
-        hints = _read_hints(form)
+        hints = read_hints(form)
         return {**{key: with_unknown_keys(own, hints.get(key)) for key, own in value.items()}, UNKNOWN: {"a": [1]}}
     if origin in {typing.Union, UnionType}:
         for argument in arguments:
@@ -34,16 +34,16 @@ def with_unknown_keys(value, form):
 
 
 @cache
-def find_answer_type(words):
-    """The declared answer of the verb that these words of a command begin with."""
+def find_types(words):
+    """The declared request and answer of the verb that these words of a command begin with."""
     declared = {getattr(verbs, name): text for name, text in verbs.__annotations__.items() if text.startswith("Verb[")}
     verb = max((verb for verb in declared if verb.split()[0] == words[0] and {*verb.split()} <= {*words}), key=len)
-    return typing.get_args(eval(declared[verb], _read_names(verbs.__name__)))[1]
+    return typing.get_args(eval(declared[verb], _read_names(verbs.__name__)))
 
 
 @cache
-def _read_hints(form):
-    return typing.get_type_hints(form, localns=_read_names(form.__module__))
+def read_hints(form, include_extras=False):
+    return typing.get_type_hints(form, localns=_read_names(form.__module__), include_extras=include_extras)
 
 
 @cache

@@ -12,7 +12,9 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.agent import guard
 from bootstrap.agent.leader import duties
+from bootstrap.agent.protocol.answers import DOWN
 from bootstrap.agent.protocol.control import Change, Control, parse_control, stored_form
+from bootstrap.agent.protocol.verbs import ROLES, VERBS
 from bootstrap.agent.swarm.options import read_options, with_options
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.lab.records import GroupRecord
@@ -24,10 +26,21 @@ from bootstrap.providers.local.group import Slot, all_slots, at_places, refilled
 from bootstrap.remote.runner import Result, Terminal
 from bootstrap.swarm.containers import LIST_COMMAND
 from bootstrap.userdata.agent_zip import agent_version
-from tests.fakes.agent import real_status
+from tests.fakes.agent import (
+    NO_WORKLOAD,
+    real_backup,
+    real_backup_record,
+    real_network,
+    real_stack,
+    real_status,
+    real_user,
+    with_values,
+)
+from tests.fakes.declared import check_answer, check_request
 from tests.fakes.report import report
 
 ONE_AT_A_TIME = threading.RLock()  # for changes of a world, because the steps of a plan run in parallel
+NO_PREVIEW = {"services": [], "moved": {}, "kept": {}, "missing": {}, "fixed": [], "volumes": {}, "relabelled": []}
 
 
 @dataclass
@@ -76,8 +89,10 @@ class World:
     loops: dict[str, Any] = field(default_factory=dict)  # those that are stalled, by hostname
     # The versions of each node's agent by hostname, the present one first. Without any, the managers do not report them.
     agents: dict[str, list[str]] = field(default_factory=dict)
-    workload: Callable[[], Any] = lambda: {"version": "1", "health": "1", "services": [], "nodes": {}}
+    workload: Callable[[], Any] = lambda: json.loads(NO_WORKLOAD)
     now: Callable[[], float | None] = lambda: None  # the managers' time
+    keys_lacking: tuple[str, ...] = ()  # in the answers of an older agent, such as `options.cert_expiry`
+    keys_added: tuple[str, ...] = ()  # likewise, by a later agent
 
     @property
     def options(self) -> dict[str, Any]:
@@ -205,28 +220,43 @@ class FakeRunner:
         given = json.loads(stdin or "{}")
         sent = "agent" in given  # with the command
         verb, *rest = [part for part in argv[4 if sent else 3 :] if part != "--json"]
+        request = json.loads((given["stdin"] if sent else stdin) or "null")
+        is_script = verb not in VERBS
+        if not is_script:
+            check_request([verb, *rest], request)
         self.world.calls.append((verb, *rest))
         if self.world.machines[self.hostname].state == "stopped":
             raise BootstrapError("the host is off", where=self.hostname)
         if self.hostname in self.world.unreachable or (verb == "status" and self.hostname in self.world.mute):
             raise BootstrapError("no answer", where=self.hostname)
-        if rest[:1] == [f"n-{self.hostname}"] and verb == "remove":
-            itself = {"code": "self", "what": "a node cannot remove itself", "where": rest[0], "fix": ""}
-            return Result(1, json.dumps({"error": itself}))
-        if verb == self.world.refuse:
-            refusal = {"code": "guard", "what": "quorum could be lost", "where": self.hostname, "fix": "wait"}
+        if refusal := self._refuse(verb, rest):
             return Result(1, json.dumps({"error": refusal}))
-        if verb == "remove" and (why := self.world.guarded(rest[0])) is not None:
-            return Result(1, json.dumps({"error": {"code": "guard", "what": why, "where": rest[0], "fix": ""}}))
+        if is_script:
+            return Result(0, "{}")
         if verb == "stop-tasks":
-            return self._stop_tasks(json.loads(given["stdin"]), float(rest[-1]))
+            return self.answer([verb, *rest], self._stop_tasks(request, float(rest[-1])))
         with ONE_AT_A_TIME:
-            return Result(0, json.dumps(self._do(verb, rest, json.loads(given["stdin"] or "{}") if sent else given)))
+            return self.answer([verb, *rest], self._do(verb, rest, request or {}))
+
+    def answer(self, words: Sequence[str], document: Mapping[str, Any]) -> Result:
+        """The result of a verb. The test fails unless the document has the declared type."""
+        text = json.dumps(document)
+        check_answer(words, json.loads(text), self.world.keys_lacking, self.world.keys_added)
+        return Result(0, text)
+
+    def _refuse(self, verb: str, rest: list[str]) -> dict[str, str] | None:
+        if rest[:1] == [f"n-{self.hostname}"] and verb == "remove":
+            return {"code": "self", "what": "a node cannot remove itself", "where": rest[0], "fix": ""}
+        if verb == self.world.refuse:
+            return {"code": "guard", "what": "quorum could be lost", "where": self.hostname, "fix": "wait"}
+        if verb == "remove" and (why := self.world.guarded(rest[0])) is not None:
+            return {"code": "guard", "what": why, "where": rest[0], "fix": ""}
+        return None
 
     def _stop_tasks(self, periods, timeout):
         if is_stopped := periods["t1"] <= timeout:
             self.world.silent[self.hostname] = [""]
-        return Result(0, json.dumps({"stopped": is_stopped}))
+        return {"stopped": is_stopped}
 
     def _list_containers(self) -> Result:
         if self.hostname in self.world.unreachable:
@@ -252,16 +282,23 @@ class FakeRunner:
             return self._describe_tasks(verb, document)
         if verb == "backup":
             return self._back_up(rest, document)
+        if verb.startswith("stack-"):
+            return self._run_stack_verb(verb, rest, document)
         is_kept = rest[-2:] == ["--if-silent", "return"] and rest[0][2:] in world.silent
-        if verb in {"drain", "activate"} or is_kept:
-            held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
-            world.mark(rest[0], "active" if verb == "activate" else "drain", held)
-            return {} if verb == "activate" else self._describe_drained(rest[0])
-        return self._change(verb, rest, document)
+        return (
+            self._mark(verb, rest) if verb in {"drain", "activate"} or is_kept else self._change(verb, rest, document)
+        )
+
+    def _mark(self, verb: str, rest: list[str]) -> dict[str, Any]:
+        held = {"bootstrap.hold": "true"} if "--hold" in rest else {}
+        self.world.mark(rest[0], "active" if verb == "activate" else "drain", held)
+        if verb == "activate":
+            return {"activated": True}
+        return {**({"removed": False} if verb == "remove" else {"drained": True}), **self._describe_drained(rest[0])}
 
     def _describe_drained(self, node_id):
         if any(one["id"] == node_id and one["state"] == "down" for one in self.world.nodes.values()):
-            return {"unconfirmed": True, "down": True}
+            return DOWN
         return {"unconfirmed": True} if node_id[2:] in self.world.silent else {}
 
     def _describe_tasks(self, verb: str, document: dict[str, Any]) -> dict[str, Any]:
@@ -282,14 +319,22 @@ class FakeRunner:
         known, well = self.world.managers()
         if "--kept" in rest:
             assert self.world.control is not None
-            self.world.control["last_backup"] = document
-            return {}
+            answer = real_backup_record(document)
+            self.world.control.update(answer)
+            return answer
         if "--choose" in rest:
             chosen = max(well)
             return {"node": chosen, "hostname": chosen[2:], "tasks": 0, "downtime": len(known) < 3}
         assert "--downtime" in rest or len(known) > 2
         name, content = f"2026010{len(self.world.backups) + 1}T000000Z-1", f"state of {self.hostname}".encode()
-        made = {"name": name, "created": "2026-01-01T00:00:00Z", "node": self.hostname, "engine": "26.1.5", "epoch": 1}
+        made = with_values(
+            real_backup(content),
+            name=name,
+            created="2026-01-01T00:00:00Z",
+            node=self.hostname,
+            engine="26.1.5",
+            epoch=1,
+        )
         if "--give" in rest:
             return {**made, "content": b64encode(content).decode()}
         self.world.backups[name] = content
@@ -300,6 +345,8 @@ class FakeRunner:
         if verb == "remove":
             world.nodes = {name: one for name, one in world.nodes.items() if one["id"] != rest[0]}
             return {"removed": True, "emptied": world.emptied}
+        if verb == "rotate":
+            return {"rotated": list(ROLES), "published_version": 2}
         if verb == "install":
             return {"agent": agent_version()}
         if verb == "record-agent":
@@ -307,16 +354,26 @@ class FakeRunner:
             world.agents[name] = [rest[0], *world.agents[name]]
         elif verb == "network-create":
             subnet = document["subnet"] or "10.200.9.0/24"
-            world.networks[document["name"]] = {**document, "subnet": subnet, "ours": True}
+            world.networks[document["name"]] = real_network({**document, "subnet": subnet})
         elif verb == "network-remove":
             assert not world.stacks, "a network that a stack may use is still in use"
             del world.networks[rest[0]]
-        elif verb == "stack-deploy":
-            recorded = {key: document[key] for key in ("hash", "base", "inherited", "variables") if document.get(key)}
-            world.stacks[rest[0]] = {"name": rest[0], "ours": True, "live": True, **recorded}
-        elif verb == "stack-remove":
-            del world.stacks[rest[0]]
         return {}
+
+    def _run_stack_verb(self, verb: str, rest: list[str], document: dict[str, Any]) -> dict[str, Any]:
+        stacks = self.world.stacks
+        if verb == "stack-preview":
+            return NO_PREVIEW
+        if verb == "stack-deploy":
+            stacks[rest[0]] = real_stack(rest[0], document)
+            return {"deployed": True, "remarks": []}
+        if verb == "stack-remove":
+            del stacks[rest[0]]
+            return {"removed": True}
+        if verb == "stack-results":
+            for name in filter(document.get, stacks):
+                stacks[name]["awaits_result"] = False
+        return {"done": True}
 
 
 @dataclass(frozen=True)
@@ -538,10 +595,7 @@ class FakeProvider:
 def describe_mounted(volumes):
     """The answer of `mounted` for unpinned services. `volumes` has their names, by hostname and service."""
     found = [(host, service, names) for host, services in volumes.items() for service, names in services.items()]
-    plain = {"stack": "", "paths": {}, "pinned": [], "constraints": [], "is_global": False, "is_stopped": False}
-    users = [
-        {**plain, "name": own, "mounts": dict.fromkeys(names, "local"), "written": names} for _, own, names in found
-    ]
+    users = [real_user(service, names) for _, service, names in found]
     uses = [
         {"service": service, "source": name, "node": f"n-{host}", "is_live": True, "started": ""}
         for host, service, names in found

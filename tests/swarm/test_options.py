@@ -50,4 +50,5 @@ def test_an_older_agent_cannot_change_options(pair: tuple[Session, World], monke
         return document
 
     monkeypatch.setattr(World, "status", status)
+    pair[1].keys_lacking = ("swarm.options",)
     assert actions(with_options(pair[0], autolock=True)) == []

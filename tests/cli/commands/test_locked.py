@@ -20,6 +20,7 @@ from bootstrap.remote import runner as remote
 from bootstrap.remote.agent import Agent
 from tests.cli.conftest import document
 from tests.core.formed import formed
+from tests.fakes.declared import check_request
 from tests.fakes.provider import FakeRunner, World
 
 KEY = "SWMKEY-1-right"
@@ -40,8 +41,11 @@ class Swarm:
 
     def answer(self, where: str, verb: str, options: Sequence[str], text: str) -> remote.Result:
         self.asked.append((where, verb, *options))
+        check_request([verb], json.loads(text or "null"))
         answer = getattr(self, f"_{verb.replace('-', '_')}")(where, options, json.loads(text or "{}"))
-        return remote.Result("error" in answer, json.dumps(answer))
+        if "error" in answer:
+            return remote.Result(1, json.dumps(answer))
+        return FakeRunner(self.world, where).answer([verb], answer)
 
     def _unlock(self, where: str, _: Sequence[str], given: dict[str, str]) -> dict[str, Any]:
         if where not in self.locked:

@@ -30,6 +30,7 @@ def commands(world: World) -> list[tuple[str, ...]]:
 
 def test_json_has_only_roles_and_version(invoke: Invoke, world: World, file: Path) -> None:
     says(world, rotated=["worker"], published_version=3, token="SWMTKN-1-x")
+    world.keys_added = ("token",)
     assert document(invoke("rotate-tokens", file, "-o", "json")) == {"rotated": ["worker"], "published_version": 3}
 
 

@@ -39,7 +39,6 @@ from tests.fakes.provider import ONE_AT_A_TIME, FakeProvider, FakeRunner, World
 MANAGER, WEB_1, WEB_2, DB_1, DB_2 = "prod-managers-a-1", "prod-web-1", "prod-web-2", "prod-db-1", "prod-db-2"
 DISKS = {"count": 2, "data": "5GiB"}
 REAL_VERBS = {"mounted", "apply-homes", "stack-deploy", "stack-remove", "stack-rollbacks", "data", "workload"}
-NO_PREVIEW = {"services": [], "moved": {}, "kept": {}, "missing": {}, "fixed": [], "volumes": {}, "relabelled": []}
 _CLUSTERS = {}  # by the texts of their files
 
 
@@ -214,7 +213,7 @@ class Runner(FakeRunner):
         if verb == "remove" and rest[0] in world.swarm.members:
             world.mark(rest[0], "drain", {})
             world.remove(rest[0])
-        return NO_PREVIEW if verb == "stack-preview" else super()._do(verb, rest, document)
+        return super()._do(verb, rest, document)
 
 
 @dataclass(frozen=True)

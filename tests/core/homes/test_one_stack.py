@@ -8,7 +8,8 @@ import pytest
 from bootstrap import inventory
 from bootstrap.cli.run import Run
 from bootstrap.model.cluster import Network
-from tests.core.homes.shop import NO_PREVIEW, WEB_1, WEB_2, Group, Shop, on, stack
+from tests.core.homes.shop import WEB_1, WEB_2, Group, Shop, on, stack
+from tests.fakes.provider import NO_PREVIEW
 
 
 class Shared(Shop):
