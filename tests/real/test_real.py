@@ -77,6 +77,7 @@ def test_nothing_is_contacted_without_a_yes(gcp: FakeGcp, tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
+@pytest.mark.xdist_group("trial")  # each looks for the inventories of trials in the checkout
 @pytest.mark.process
 @pytest.mark.timeout(600)  # several commands, each a process of its own
 def test_everything_is_deleted_after_a_failure(gcp: FakeGcp, tmp_path: Path) -> None:
@@ -102,6 +103,7 @@ def test_everything_is_deleted_after_a_failure(gcp: FakeGcp, tmp_path: Path) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.xdist_group("trial")  # each looks for the inventories of trials in the checkout
 @pytest.mark.process
 @pytest.mark.timeout(600)
 def test_everything_is_deleted_after_an_interruption(gcp: FakeGcp, tmp_path: Path) -> None:
