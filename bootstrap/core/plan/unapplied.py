@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from bootstrap.agent.health import Note, shorten_list
@@ -66,25 +66,37 @@ def relabelled_networks(cluster: Cluster, view: View) -> Iterator[Note]:
 
 def unapplied_notes(desired: Iterable[Resource], existing: Iterable[Resource]) -> Iterator[Note]:
     """For a plan: the settings that `up` does not apply to what exists."""
-    present = {resource.key: resource for resource in existing}
-    alike: dict[tuple[str, str], list[str]] = {}
-    for resource in desired:
-        if isinstance(resource, PartlyApplied) and resource.key in present:
-            for finding in resource.describe_unapplied(present[resource.key]):
-                alike.setdefault(finding, []).append(resource.name)
+
+    def describe(new: Resource, old: Resource) -> Iterable[tuple[str, str]]:
+        return new.describe_unapplied(old) if isinstance(new, PartlyApplied) else ()
+
+    alike = _group_findings(desired, existing, describe)
     return (Note("no_effect", None, f"{shorten_list(names)}: {what}", fix) for (what, fix), names in alike.items())
 
 
 def note_kept(desired: Iterable[Resource], existing: Iterable[Resource]) -> Iterator[Note]:
     """For a plan: what others have added to the cluster's resources, and `up` does not remove."""
+
+    def describe(new: Resource, old: Resource) -> Iterable[tuple[str, str]]:
+        return new.describe_kept(old) if isinstance(new, DescribesKept) else ()
+
+    for (what, fix), names in _group_findings(desired, existing, describe).items():
+        yield Note("kept", None, f"{shorten_list(names)}: {what} is not in the inventory, and stays", fix)
+
+
+def _group_findings(
+    desired: Iterable[Resource],
+    existing: Iterable[Resource],
+    describe: Callable[[Resource, Resource], Iterable[tuple[str, str]]],
+) -> dict[tuple[str, str], list[str]]:
+    """The names of the existing resources by each message and fix that `describe` returns for them."""
     present = {resource.key: resource for resource in existing}
     alike: dict[tuple[str, str], list[str]] = {}
     for resource in desired:
-        if isinstance(resource, DescribesKept) and resource.key in present:
-            for finding in resource.describe_kept(present[resource.key]):
+        if resource.key in present:
+            for finding in describe(resource, present[resource.key]):
                 alike.setdefault(finding, []).append(resource.name)
-    for (what, fix), names in alike.items():
-        yield Note("kept", None, f"{shorten_list(names)}: {what} is not in the inventory, and stays", fix)
+    return alike
 
 
 def kept_options(cluster: Cluster, view: View) -> Iterator[Note]:
