@@ -101,7 +101,7 @@ def list_blocks() -> list[dict[str, Any]]:
 
 @cache
 def list_compose_words() -> set[str]:
-    """The keys of compose files are rules in functions, so the words in their tables stand for them."""
+    """The keys of compose files are rules in functions, so this uses the words in their tables instead."""
     files = [ROOT / f"bootstrap/inventory/compose/{name}.py" for name in ("schema", "builds")]
     texts = [text for file in files for _, text in read_strings(file.read_text(encoding="utf-8"))]
     return {word for text in texts if re.fullmatch(r"[a-z0-9_ -]+", text) for word in text.split()}
