@@ -27,6 +27,12 @@ def count_ignored(folder: Path, paths: Sequence[str]) -> int | None:
     return done.stdout.count(0) if done and done.returncode in {0, 1} else None
 
 
+def list_tracked(checkout: Path) -> list[Path]:
+    """The files that Git tracks; none if Git fails or is not installed."""
+    done = _run(checkout, ("ls-files", "-z"))
+    return [checkout / os.fsdecode(name) for name in (done.stdout if done else b"").split(b"\0") if name]
+
+
 def _run(folder: Path, words: Sequence[str], stdin: bytes = b"") -> subprocess.CompletedProcess[bytes] | None:
     argv = ["git", "--no-optional-locks", "-C", str(folder), *words]
     try:

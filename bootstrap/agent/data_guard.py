@@ -39,6 +39,11 @@ class Data(NamedTuple):
     is_anonymous: bool = False
 
 
+def describe_anonymous(service: str, stack: str, place: str = "", instance: str = "", *, is_protected: bool) -> Data:
+    """The anonymous volumes of a service."""
+    return Data(f"{service}:anonymous", {service: stack}, place, instance, is_protected=is_protected, is_anonymous=True)
+
+
 class Step(NamedTuple):
     """What a command or the leader is about to do."""
 

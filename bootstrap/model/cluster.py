@@ -285,6 +285,7 @@ class Migration:
     service: str
     needs: tuple[str, ...] = ()  # the services that must be healthy first
     overrides: Overrides = field(default_factory=Overrides, repr=False)
+    fix: str = ""  # what to do if it fails, for a step that the files do not have
 
 
 @dataclass(frozen=True)

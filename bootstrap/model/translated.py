@@ -47,6 +47,7 @@ class Translated:
     closed_ports: tuple[ClosedPort, ...] = ()
     kinds: Mapping[str, str] = field(default_factory=dict)  # by the path of each mount from the project, such as ./data
     volumes: tuple[AddedVolume, ...] = ()
+    private: Mapping[int, list[str]] = field(default_factory=dict)  # by owner: the copies that others cannot read
     once: tuple[str, ...] = ()  # the services that run again in each release if they have ended
     free: tuple[str, ...] = ()  # the services that wait for no other, not even indirectly
     stages: tuple[Stage, ...] = ()  # each after those that it needs

@@ -78,7 +78,7 @@ class Migrator:
                 self._deploy_needed(_Waiting("migration", self._name(migration.name), migration.needs), deployed)
                 raise_if_stopping()
                 self._start(progress["job"], migration, files)
-                self._await(progress["job"], migration.name, must_succeed=True)
+                self._await(progress["job"], migration.name, must_succeed=True, fix=migration.fix)
                 progress = self._advance(files)
 
     def _deploy_stages(self, services: Collection[str], deployed: _Deployed) -> None:
@@ -102,7 +102,7 @@ class Migrator:
         }  # fmt: skip
         self.agent.call(verbs.START_JOB, job, document=request, timeout=self.call_timeout)
 
-    def _await(self, job: str, migration: str, *, must_succeed: bool) -> None:
+    def _await(self, job: str, migration: str, *, must_succeed: bool, fix: str = "") -> None:
         """It has no deadline, since a migration that is stopped halfway can leave a broken schema."""
         name, reminded = self._name(migration), self.now()
         for state in follow_job(self.agent, job, sleep=self.sleep):
@@ -116,7 +116,8 @@ class Migrator:
         self.agent.call(verbs.REMOVE_JOB, job)
         what = f"migration {name} has failed: {describe_end(state)}"
         if must_succeed:
-            raise BootstrapError(what, where=f"stack {self.stack.name}", fix=_NOT_DEPLOYED, code="migration_failed")
+            where = f"stack {self.stack.name}"
+            raise BootstrapError(what, where=where, fix=fix or _NOT_DEPLOYED, code="migration_failed")
         self.say(f"warning: {what}; it was of an earlier release")
 
     def _deploy_needed(self, waiting: _Waiting, deployed: _Deployed) -> None:

@@ -1,6 +1,7 @@
-"""Eleven projects run under real Compose and under `up`, and their containers see the same, also after a second release."""
+"""Twelve projects run under real Compose and under `up`, and their containers see the same, also after a second release."""
 
 import json
+import os
 import shutil
 import time
 
@@ -21,6 +22,8 @@ archive() { tar -chf - $programs /etc/apt/apt.conf.d $(ldd $programs | sed '/:$/
 archive | docker import - localhost:1/tiny:1
 archive | docker import -c 'VOLUME /cache' - localhost:1/cache:1
 archive | docker import -c 'VOLUME /var/lib/mysql' - localhost:1/database:1
+programs=$(which sh sleep)
+archive | docker import - localhost:1/bare:1
 """
 INVENTORY = """\
 version: {version}
@@ -33,6 +36,7 @@ stacks: {stacks}
 """
 ON_WORKER = {"endpoint_mode": "dnsrr", "placement": {"constraints": ["node.role == worker"]}}
 NOTE = "echo $$RELEASE >>/data/rows"
+MODES = {"conf/sub/run.sh": 0o755, "key": 0o600}
 ROWS = "cat /data/rows"
 
 
@@ -84,11 +88,14 @@ PROJECTS = {
         "touch /a/new /b/new; df -m --output=size /dev/shm /a /b; stat -c %a,%u /b",
     ),
     "owner": (
-        {"app": service(NOTE, user="991", volumes=["./data:/data"], pre_start=[{"user": "0", "command": "chown 991 /data"}])},
-        "stat -c %u /data/rows",
+        {"app": service(NOTE, user="991:7", cap_drop=["ALL"], volumes=["./data:/data", "./spool:/etc/apt"])},
+        "touch /etc/apt/new; ls /etc/apt; stat -c %u:%g /data /data/rows /etc/apt",
     ),
+    "private": ({"app": service(volumes=["./key:/key:ro"])}, "cat /key; stat -c %u /key; find /key -perm /077"),
     "variables": ({"app": service(environment={"A": "${NAME}, ${UNSET:-$$x}"}, expose=[80])}, 'echo "$A $RELEASE"'),
 }  # fmt: skip
+# What the users of Compose must do by hand.
+PREPARE = {"owner": "install -d -o 991 -g 7 data spool", "private": "chown 1000 key"}
 
 
 class Witness(Face):
@@ -98,6 +105,7 @@ class Witness(Face):
                 ".env": f"RELEASE={release}\nNAME='caf\u00e9 $1'\n",
                 "conf/site.conf": f"site {release}\n",
                 "conf/empty": "",
+                "key": "secret",
             }
             files |= {
                 "conf/sub/run.sh": "#!/usr/bin/sh\necho script\n",
@@ -107,7 +115,8 @@ class Witness(Face):
                 file = self.file.parent / name / path
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.write_text(text)
-                file.chmod(0o755 if path.endswith(".sh") else 0o644)
+                file.chmod(MODES.get(path, 0o644))
+            os.chown(self.file.parent / name / "key", 1000, 1000)
         stacks = {name: {"files": [f"{name}/compose.yml"], "compose": True} for name in projects}
         self.file.write_text(INVENTORY.format(version=version, stacks=json.dumps(stacks)))
 
@@ -156,12 +165,25 @@ def test_no_command_deletes_a_database_in_the_volume_of_its_image(face):
     face.json("rollback", "db", "--yes", "--give-up", "db_app:anonymous")
 
 
+def test_the_advice_for_an_image_without_chown_works(face):
+    app = service(NOTE, image="localhost:1/bare:1", user="991", volumes=["./data:/data"])
+    face.write(1, {"bare": {"app": app}})
+    advice = face.release("--give-up", "old", "--give-up", "db", code=1)
+    assert "add `pre_start: [{image: busybox, command: chown 991 /data}]`" in advice
+
+    face.write(
+        1, {"bare": {"app": {**app, "pre_start": [{"image": "localhost:1/tiny:1", "command": "chown 991 /data"}]}}}
+    )
+    face.release("--give-up", "old", "--give-up", "db")
+    assert face.look("bare", "read row </data/rows; echo $row") == "1"
+
+
 def test_the_containers_see_what_they_see_with_compose(face, tmp_path):
     projects = {name: services for name, (services, _) in PROJECTS.items()}
     program = install_from_conda(tmp_path, "compose", "docker-compose") / "bin/docker-compose"
     for release in (1, 2):
         face.write(release, projects)
-        face.release("--give-up", "old", "--give-up", "db")
+        face.release("--give-up", "old", "--give-up", "db", "--give-up", "bare")
         host = overlay.hosts(CLUSTER)[0]
         shutil.copy(program, inside(host, "/root/compose"))
 
@@ -171,6 +193,7 @@ def test_the_containers_see_what_they_see_with_compose(face, tmp_path):
 
         for name in projects:
             shutil.copytree(face.file.parent / name, inside(host, f"/root/{name}"), dirs_exist_ok=True)
+            overlay.on(host, "sh", "-ec", f"cd /root/{name}; {PREPARE.get(name, '')}")
             compose(name, "up", "--detach")
         seen = {name: face.look(name, script) for name, (_, script) in PROJECTS.items()}
         assert seen["anonymous"] == seen["data"] == seen["order"] == "1\n2"[: 2 * release - 1]

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import subprocess
 import sys
 
@@ -57,8 +58,10 @@ class Project:
 
 @pytest.fixture
 def project(tmp_path):
+    before = os.umask(0o022)
     (tmp_path / "shop").mkdir()
-    return Project(tmp_path / "shop")
+    yield Project(tmp_path / "shop")
+    os.umask(before)
 
 
 @pytest.mark.parametrize(
@@ -88,7 +91,7 @@ def test_files_and_small_folders_travel_with_the_release(project):
     project.write(
         {"a.conf": "a", "init/run.sh": "run", "init/sub/empty": "", "init/a.conf": "hidden", "big": "b" * 600_000}
     )
-    (project.folder / "init/run.sh").chmod(0o700)
+    (project.folder / "init/run.sh").chmod(0o744)
     web = project.read({"volumes": ["./init:/init.d", "${PWD}/a.conf:/init.d/a.conf:ro", "./big:/big"]})
 
     assert web["volumes"] == [{"type": "tmpfs", "target": "/init.d", "read_only": True}]
@@ -106,6 +109,7 @@ def test_files_and_small_folders_travel_with_the_release(project):
     [
         lambda folder: (folder / "a").write_text("new"),
         lambda folder: (folder / "a").chmod(0o755),
+        lambda folder: (folder / "a").chmod(0o600),
         lambda folder: (folder / "a").rename(folder / "b"),
     ],
 )
@@ -116,6 +120,97 @@ def test_a_changed_file_is_a_release(project, change):
     change(project.folder / "conf")
     project.read({"volumes": ["./conf:/conf"]})
     assert stack_hash(project.stack) != before
+
+
+@pytest.mark.parametrize(
+    ("file_mode", "folder_mode", "user", "expected"),
+    [
+        (0o600, 0o755, None, (0o400, "here", "0")),
+        (0o750, 0o755, "node", (0o550, "here", "here")),
+        (0o640, 0o755, "991:7", (0o440, "991", "7")),
+        (0o644, 0o700, "991", (0o400, "991", "0")),
+        (0o644, 0o711, "991", (0o444, None, None)),
+    ],
+)
+def test_a_private_file_stays_private(project, file_mode, folder_mode, user, expected):
+    project.write({"keys/sub/key": "secret"})
+    key = project.folder / "keys/sub/key"
+    key.chmod(file_mode)
+    (project.folder / "keys").chmod(folder_mode)
+    mode, uid, gid = expected
+    here = key.stat()
+
+    (own,) = project.read({"volumes": ["./keys:/keys:ro"], **({"user": user} if user else {})})["secrets"]
+
+    assert own["mode"] == mode
+    assert own.get("uid") == (str(here.st_uid) if uid == "here" else uid)
+    assert own.get("gid") == (str(here.st_gid) if gid == "here" else gid)
+    assert list(project.stack.translated.private.values()) == [["./keys/sub/key"]] * bool(uid)
+
+
+@pytest.mark.process
+def test_a_checkout_with_a_strict_umask_gives_the_same_release(project):
+    project.write({"conf/site": "site", "key": "secret"})
+    (project.folder / "key").chmod(0o600)
+    web = {"volumes": ["./conf:/conf:ro", "./key:/key:ro"]}
+    project.read(web)
+    usual = stack_hash(project.stack)
+    for words in (["init", "--quiet"], ["add", "conf", "c0.yml"]):
+        subprocess.run(["git", *words], cwd=project.folder, check=True)
+
+    (project.folder / "conf/site").chmod(0o600)
+    project.read(web)
+    assert project.list_files()["/conf/site"] == (0o400, b"site")
+
+    (project.folder / "c0.yml").chmod(0o600)
+    project.read(web)
+    assert project.list_files() == {"/conf/site": (0o444, b"site"), "/key": (0o400, b"secret")}
+    assert stack_hash(project.stack) == usual
+
+
+def test_a_folder_for_data_is_given_to_its_user_before_all_other_steps(project):
+    web = {"user": "991:7", "volumes": ["./data:/data", "./logs:/logs"], "pre_start": [{"command": "migrate"}]}
+    project.read(web, reader={"user": "2000", "volumes": ["./data:/in:ro"]}, worker={"volumes": ["./data:/data"]})
+
+    first, second = project.stack.migrations
+    assert (first.service, first.overrides["Args"], second.name) == (
+        "web",
+        ["991:7", "/data", "/logs"],
+        "web.pre_start.1",
+    )
+    assert all(mount["volume"]["nocopy"] for own in project.services.values() for mount in own["volumes"])
+    assert project.codes == []
+
+
+@pytest.mark.parametrize(
+    ("keys", "others", "has_nocopy"),
+    [
+        ({"user": "0:7"}, {}, False),
+        ({"user": "999", "volumes": ["./data:/var/lib/mysql"]}, {}, False),
+        ({}, {"top": {"volumes": {"folder.data": {}}}}, False),
+        ({"pre_start": [{"image": "busybox", "command": "chown 991 /data"}]}, {}, True),
+        (
+            {"pre_start": [{"user": "0", "command": "chmod 777 /data"}]},
+            {"worker": {"user": "7", "volumes": ["./data:/data"]}},
+            True,
+        ),
+        (
+            {"depends_on": {"init": {"condition": "service_completed_successfully"}}},
+            {"init": {"volumes": ["./data:/data"]}},
+            True,
+        ),
+    ],
+)
+def test_no_step_is_added_where_the_folder_has_its_owner(project, keys, others, has_nocopy):
+    web = project.read({"user": "991", "volumes": ["./data:/data"], **keys}, **others)
+    assert [migration for migration in project.stack.migrations if migration.fix] == []
+    assert ("volume" in web["volumes"][0], project.codes) == (has_nocopy, [])
+
+
+@pytest.mark.parametrize("other", [{"user": "7"}, {"user": "991", "deploy": {"mode": "global"}}])
+def test_a_folder_that_cannot_get_one_owner_is_refused(project, other):
+    project.read({"user": "991", "volumes": ["./data:/data"]}, other={**other, "volumes": ["./data:/data"]})
+    assert "E192" in project.codes
 
 
 def test_a_folder_for_data_is_one_volume_with_a_home(project):

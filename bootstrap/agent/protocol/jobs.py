@@ -22,6 +22,8 @@ class Overrides(TypedDict, total=False):
     User: str
     Dir: str
     Env: list[str]
+    CapabilityAdd: list[str]
+    CapabilityDrop: list[str]
 
 
 class JobRequest(TypedDict):

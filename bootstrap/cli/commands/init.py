@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shlex
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -61,9 +62,8 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     _create(file, text)
     for setting in settings:
         _report_source(run, f"{provider}.{setting.key}", setting)
-    for override in file.parent.glob("*compose.override.y*ml") if files else ():
-        if override.name not in files:
-            run.say(f"{override.name} is left out; add it to `files` unless it is for development", level="warning")
+    for warning in _list_left_out(file.parent, files) if files else ():
+        run.say(warning, level="warning")
     wrote = f"wrote {file}" + (f" with a stack for {', '.join(files)}" if files else "")
     wrote += " and a data disk for its volumes" if has_disk else ""
     text = f"{wrote}; check its settings; next: bootstrap up {shlex.quote(str(file))}"
@@ -84,14 +84,30 @@ def _find_compose_files(folder: Path) -> list[str]:
     return [name for name in COMPOSE_FILES if os.path.isfile(folder / name)][:1]  # noqa: PTH113 - Path.is_file can fail
 
 
+def _choose_env_file(files: list[str]) -> str | None:
+    """The file that has named a compose file in another folder. None stands for the one beside the compose file."""
+    return None if Path(files[0]).parent == Path() else ".env"
+
+
+def _list_left_out(folder: Path, files: list[str]) -> Iterator[str]:
+    """Warnings about the files that Compose reads, but the stack does not."""
+    for override in folder.glob("*compose.override.y*ml"):
+        if override.name not in files:
+            yield f"{override.name} is left out; add it to `files` unless it is for development"
+    second = Path(files[0]).parent / ".env"
+    if _choose_env_file(files) and _read_dotenv(folder / second.parent).keys() - _read_dotenv(folder).keys():
+        yield f"{second} is left out, because a stack has one env file; copy its variables to .env"
+
+
 def _needs_disk(provider: str, folder: Path, files: list[str]) -> bool:
     on_cloud = provider_named(provider).machine_type is not None
-    return on_cloud and needs_home(_name_project(folder / files[0]), folder, files, os.environ)
+    return on_cloud and needs_home(_name_project(folder, files), folder, files, _choose_env_file(files), os.environ)
 
 
-def _name_project(compose: Path) -> str:
+def _name_project(folder: Path, files: list[str]) -> str:
     """The name that Compose gives the project, so that the stack finds its volumes on a server that has run it."""
-    named = _read_dotenv(compose.parent).get("COMPOSE_PROJECT_NAME", "")
+    compose = folder / files[0]
+    named = (_read_dotenv(compose.parent) | _read_dotenv(folder)).get("COMPOSE_PROJECT_NAME", "")
     if re.fullmatch(STACK_NAME, named):
         return named
     with suppress(OSError):
@@ -104,9 +120,11 @@ def _name_project(compose: Path) -> str:
 
 def _add_stack(text: str, folder: Path, files: list[str]) -> str:
     listed = ", ".join(name if re.fullmatch(r"[\w./-]+\.ya?ml", name) else json.dumps(name) for name in files)
-    stack = f"stacks:\n  {_quote(_name_project(folder / files[0]))}:\n    files: [{listed}]\n"
+    stack = f"stacks:\n  {_quote(_name_project(folder, files))}:\n    files: [{listed}]\n"
     stack += "    compose: true         # read and run it as `docker compose` does\n"
-    hints = "    # env_file: .env.production  # list it in .gitignore and .dockerignore\n"
+    env_file = _choose_env_file(files)
+    hint = "# env_file: .env.production  # list it in .gitignore and .dockerignore"
+    hints = f"    env_file: {env_file}\n" if env_file else f"    {hint}\n"
     hints += "    # registry: ghcr.io/acme     # for the images that `up` builds; clouds and `autoscale` require it\n"
     return re.sub(r"(?m)^# stacks:.*\n", "", text) + f"\n{stack}{hints}"
 

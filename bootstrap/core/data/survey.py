@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from bootstrap.agent.data_guard import Data, Fate, Step, list_homes
+from bootstrap.agent.data_guard import Data, Fate, Step, describe_anonymous, list_homes
 from bootstrap.agent.health.homes import list_beside
 from bootstrap.agent.health.status import describe_nodes
 from bootstrap.agent.protocol import verbs
@@ -173,13 +173,8 @@ class DataSurvey:
         stacks |= {user["name"]: user["stack"] for user in self.mounted["users"] if self.list_protected(user)}
         for key, service, _ in list_beside(stacks, reports):
             if node := nodes.get(key):
-                yield Data(
-                    f"{service}:anonymous",
-                    {service: stacks[service]},
-                    node["hostname"],
-                    str(node["instance"]),
-                    is_anonymous=True,
-                )
+                instance = str(node["instance"])
+                yield describe_anonymous(service, stacks[service], node["hostname"], instance, is_protected=True)
 
     def _list_without_home(self) -> Iterator[Data]:
         machines = {node["id"]: self.machines[str(node["instance"])] for node in self.nodes}

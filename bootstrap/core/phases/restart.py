@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from bootstrap.agent.data_guard import Data, Step
+from bootstrap.agent.data_guard import Step, describe_anonymous
 from bootstrap.agent.health.services import has_open_job, judge_service
 from bootstrap.agent.protocol import verbs
 from bootstrap.agent.protocol.answers import ServiceSummary
@@ -47,9 +47,9 @@ def judge_restart(survey: DataSurvey, name: str) -> Verdict:
     machines = survey.view.swarm["machines"] if survey.view else {}
     stacks = {service["name"]: service["stack"] for service in (survey.view.services if survey.view else ())}
     found = [
-        Data(
-            f"{name}:anonymous", {name: stacks.get(name) or ""}, node["hostname"], str(node["instance"]),
-            is_protected=survey.is_guarded and is_database_folder(path), is_anonymous=True,
+        describe_anonymous(
+            name, stacks.get(name) or "", node["hostname"], str(node["instance"]),
+            is_protected=survey.is_guarded and is_database_folder(path),
         )
         for node in survey.nodes
         if node["id"] in machines and (path := (machines[node["id"]].get("anonymous") or {}).get(name))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from bootstrap.agent.data_guard import Data, Step, find_losses, is_given_up
+from bootstrap.agent.data_guard import Step, describe_anonymous, find_losses, is_given_up
 from bootstrap.agent.health import Note, shorten_list
 from bootstrap.agent.protocol.homes import FOLDER, is_database_folder
 from bootstrap.core.data.survey import DataSurvey
@@ -74,9 +74,14 @@ def _note_mounts(stack: Stack) -> Iterator[Note]:
     ]:
         message = f"stack {stack.name} mounts read-only copies of {', '.join(sent)}"
         yield Note("project_files", None, message, "a change of these files is a release")
+    for owner, paths in translated.private.items():
+        readers = f"user {owner} and root" if owner else "root"
+        message = f"in stack {stack.name}, these files stay private to {readers}: {shorten_list(sorted(set(paths)))}"
+        fix = "if a service runs as another user, write its number as `user`, or let all users read the file here"
+        yield Note("project_files", None, message, fix)
     volumes = (f"{_describe_source(volume)} in volume {stack.name}_{volume.key}" for volume in translated.volumes)
     if kept := ", ".join(dict.fromkeys(volumes)):
-        fix = "`backup.data` in the inventory saves a volume; a service with `user` may need a `pre_start` step with `chown`"
+        fix = "`backup.data` in the inventory saves a volume"
         yield Note("project_data", None, f"stack {stack.name} keeps {kept}", fix)
 
 
@@ -130,9 +135,7 @@ def _refuse_anonymous(survey: DataSurvey, stack: Stack, anonymous: Mapping[str, 
     kept = {(f"{stack.name}_{own.service}", own.target) for own in stack.translated.volumes if not own.source}
     for service, paths in sorted(anonymous.items()):
         protected = [path for path in paths if (service, path) in kept or is_database_folder(path)]
-        data = Data(
-            f"{service}:anonymous", {service: stack.name}, "", "", is_protected=bool(protected), is_anonymous=True
-        )
+        data = describe_anonymous(service, stack.name, is_protected=bool(protected))
         if any(loss.is_refused for loss in find_losses([data], Step(services=[service]), survey.cluster.given_up)):
             what = f"the files in {shorten_list(protected)} of service {service} would be deleted with its task"
             save = f"first save them, such as with a dump or with `bootstrap ssh FILE --service {service} -- tar -c PATH >files.tar`"

@@ -42,7 +42,7 @@ from bootstrap.inventory.compose.volumes import add_pins, list_per_node, read_us
 from bootstrap.inventory.problems import Problem
 from bootstrap.inventory.source import Unreadable, read_text
 from bootstrap.model.builds import Build
-from bootstrap.model.cluster import Cluster, MachineSize, Pool, Stack
+from bootstrap.model.cluster import Cluster, MachineSize, Migration, Pool, Stack
 from bootstrap.model.translated import Translated
 
 
@@ -115,7 +115,8 @@ def read_stack(
         derived={variable: text for text, variable in variables.derived.items()},
         beside=tuple(reader.env_files.collected), objects=tuple(reader.objects.collected.values()),
         extended=tuple(reader.extensions.texts), builds=tuple(reader.builds),
-        compose=bool(project), migrations=order.migrations, registry=project.registry if project else "",
+        compose=bool(project), registry=project.registry if project else "",
+        migrations=(*reader.first_steps, *order.migrations),
         translated=replace(reader.translated, stages=order.stages, free=order.free),
     )  # fmt: skip
     roots = add_pins(name, order.roots, merged) if strict else order.roots
@@ -192,6 +193,7 @@ class _Reader:
         self.builds: list[Build] = []
         self.overridden: set[str] = set()
         self.translated = Translated()
+        self.first_steps: tuple[Migration, ...] = ()
         self.extensions, self.env_files, self.objects = Extensions(variables), EnvFiles(variables), Objects(variables)
         self.environments, self.dotenv = Environments(variables), dict[str, Value]()
         self.includes = Includes(self.extensions)
@@ -249,7 +251,7 @@ class _Reader:
             if all(per_file):
                 roots = [document.root for document in corrected]
                 if self.findings.translates:
-                    roots, self.translated = translate(name, corrected, self.objects, directory)
+                    roots, self.translated, self.first_steps = translate(name, corrected, self.objects, directory)
                 _check_empty(per_file[0][-1].root.file, documents, roots)
                 return roots
         return []

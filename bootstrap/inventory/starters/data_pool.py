@@ -24,13 +24,15 @@ _ENTRY = """\
 """
 
 
-def needs_home(stack: str, folder: Path, files: Sequence[str], environ: Mapping[str, str]) -> bool:
+def needs_home(
+    stack: str, folder: Path, files: Sequence[str], env_file: str | None, environ: Mapping[str, str]
+) -> bool:
     """Whether one of its volumes needs a home. False if it cannot be read, which `validate` reports."""
     try:
         texts = [(name, read_text(folder / name)[0]) for name in files]
     except Unreadable:
         return False
-    reading = read_stack(stack, texts, {}, environ, folder, project=Project(), strict=True)
+    reading = read_stack(stack, texts, {}, environ, folder, project=Project(env_file), strict=True)
     return any(user["pinned"] for user in reading.stack.users)
 
 

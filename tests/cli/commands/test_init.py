@@ -179,3 +179,17 @@ def test_the_stack_gets_the_files_that_compose_reads(init):
     assert [name for name, _ in cluster.stacks[0].files] == ["compose.yml", "db.yml"]
     assert any(pool.disks for pool in cluster.pools)
     assert "compose.override.yml is left out" in messages
+
+
+@pytest.mark.parametrize(("second", "is_left_out"), [("TAG=2", False), ("OTHER=2", True)])
+def test_a_compose_file_in_another_folder_keeps_the_variables(init, tmp_path, second, is_left_out):
+    (tmp_path / "deploy").mkdir()
+    files = {
+        "deploy/compose.yml": "services: {web: {image: 'web:${TAG:?}', volumes: ['./data:/data']}}",
+        "deploy/.env": second,
+        ".env": "COMPOSE_FILE=deploy/compose.yml\nCOMPOSE_PROJECT_NAME=shop\nTAG=1",
+    }
+    cluster, messages = init("aws", files=files)
+    assert (cluster.stacks[0].name, cluster.stacks[0].images) == ("shop", {"web": "web:1"})
+    assert any(pool.disks for pool in cluster.pools)
+    assert ("deploy/.env is left out" in messages) == is_left_out

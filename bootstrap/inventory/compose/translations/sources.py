@@ -17,6 +17,7 @@ from bootstrap.inventory.compose.documents import Document
 from bootstrap.inventory.compose.merged import Merged
 from bootstrap.inventory.compose.mounts import Mount
 from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.translations.access import Access, Modes
 from bootstrap.inventory.redaction import quoted
 from bootstrap.inventory.source import MissingFile, Unreadable, read_bytes, reason
 from bootstrap.model.translated import DATA, EMPTY, FILES
@@ -41,8 +42,8 @@ class Content:
     """A file. `name` is its path in the project."""
 
     name: str
-    mode: int
     data: bytes = field(repr=False)
+    access: Access
 
 
 @dataclass(frozen=True)
@@ -62,7 +63,8 @@ def read_sources(documents: Sequence[Document], merged: Merged, top: Path) -> di
         path = folders[mount.node] / os.path.expanduser(mount.source)  # noqa: PTH111 - Path.expanduser can fail
         by_path.setdefault(_normalise(path), []).append(mount)
     start = _normalise(documents[-1].folders[0])
-    project = _Folder(start, (git.find_checkout(start) or start, _normalise(top)))
+    modes = Modes(_normalise(Path(documents[-1].root.file.name)))
+    project = _Folder(start, (git.find_checkout(start) or start, _normalise(top)), modes)
     sources = {path: project.read(path, mounts) for path, mounts in by_path.items()}
     for path, source in sources.items():
         _check_nesting(source, [sources[parent] for parent in path.parents if parent in sources], by_path[path][0].node)
@@ -90,6 +92,7 @@ class _Folder:
 
     start: Path
     tops: tuple[Path, ...]
+    modes: Modes
 
     def read(self, path: Path, mounts: Sequence[Mount]) -> Source:
         relative = os.path.relpath(path, self.start)
@@ -118,12 +121,12 @@ class _Folder:
             if written and _WRITTEN_FILE.fullmatch(path.name):
                 hint = f"keep the file in a folder, and {_VOLUME_HINT} there; or add `:ro` if the service only reads it"
                 raise _refuse("the service would write to this file, but it can only be read in a swarm", hint)
-            return Source(name, FILES, {"": _read_file(path, name)})
+            return Source(name, FILES, {"": Content(name, _read_file(path), self.modes.read(path))})
         files, folders = self._list_folder(path, written)
         if not _list_content(files):
             return Source(name, _judge_empty(path, written))
         _check_folder(path, files, folders, written)
-        return Source(name, FILES, _read_files(path, name, files))
+        return Source(name, FILES, _read_files(path, name, files, self.modes))
 
     def _require_inside(self, path: Path) -> None:
         real = Path(os.path.realpath(path))
@@ -238,19 +241,20 @@ def _check_ignored(folder: Path, files: Sequence[str]) -> None:
         raise _refuse(f"Git ignores {ignored} of its files, so this folder is not copied", hint)
 
 
-def _read_files(folder: Path, name: str, paths: Sequence[str]) -> dict[str, Content]:
+def _read_files(folder: Path, name: str, paths: Sequence[str], modes: Modes) -> dict[str, Content]:
     if len(paths) > MAX_FILES:
         raise _refuse_large()
-    files = {path: _read_file(folder / path, f"{name}/{path}") for path in paths if not path.endswith(".DS_Store")}
+    files = {}
+    for path in (path for path in paths if not path.endswith(".DS_Store")):
+        above = [folder / parent for parent in Path(path).parents]
+        files[path] = Content(f"{name}/{path}", _read_file(folder / path), modes.read(folder / path, above))
     if sum(len(content.data) for content in files.values()) > MAX_BYTES:
         raise _refuse_large()
     return files
 
 
-def _read_file(path: Path, name: str) -> Content:
-    """Like Git, it keeps only whether the file is executable. All users can read it, since its owner is unknown there."""
+def _read_file(path: Path) -> bytes:
     try:
-        data = read_bytes(path, MAX_BYTES)
+        return read_bytes(path, MAX_BYTES)
     except Unreadable as error:
         raise _refuse_large() if error.code == "E003" else error from None
-    return Content(name, 0o555 if path.stat().st_mode & 0o100 else 0o444, data)

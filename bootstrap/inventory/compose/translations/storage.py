@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from bootstrap.agent.protocol.homes import is_temporary
@@ -101,8 +102,9 @@ def mount_sources(service: Service, project: Project) -> Service:
             continue
         mounts[target] = None if "" in source.files else _mount(mount.node, "tmpfs", target, read_only=True)
         for path, content in _list_visible(service, target, source):
-            kind, key = _add_object(project, mount.node, content)
-            references[kind].append(create_node(mount.node, {"source": key, "target": path, "mode": content.mode}))
+            own = replace(content, access=content.access.give_to(service.text("user")))
+            kind, reference = _add_object(project, mount.node, own)
+            references[kind].append(create_node(mount.node, {**reference, "target": path}))
     for kind, added in references.items():
         service = with_value(service, kind, [*service.references(kind), *added]) if added else service
     return _with_mounts(service, mounts)
@@ -123,20 +125,26 @@ def _list_visible(service: Service, target: str, source: Source) -> Iterator[tup
     return ((path, content) for path, content in paths if not f"{path}/".startswith(below))
 
 
-def _add_object(project: Project, node: Node, content: Content) -> tuple[str, str]:
-    """Returns its kind and key. The mode is in the key, so that a change of it is a release."""
+def _add_object(project: Project, node: Node, content: Content) -> tuple[str, dict[str, Any]]:
+    """Returns its kind, and a reference to it. The permissions are in its key, so that a change of them is a release."""
+    access = content.access
+    owner = {"uid": str(access.uid), "gid": str(access.gid)} if access.is_private else {}
+    suffix = f".{access.mode:o}.{access.uid}.{access.gid}" if owner else ".exec" * bool(access.mode & 0o111)
     kind = "secrets" if len(content.data) <= MAX_SIZES["secrets"] else "configs"
-    key = abbreviate(content.name + ".exec" * bool(content.mode & 0o111), _MAX_OBJECT_NAME - len(project.name) - 1)
+    key = abbreviate(content.name + suffix, _MAX_OBJECT_NAME - len(project.name) - 1)
     # Swarm stores no empty content, but a template can have an empty result.
     settings = create_node(node, {} if content.data else {"template_driver": "golang"})
     project.declarations[kind, key] = project.objects.add(kind, key, content.data or b'{{""}}', settings)
-    return kind, key
+    if owner:
+        project.private.setdefault(access.uid, []).append(content.name)
+    return kind, {"source": key, "mode": access.mode, **owner}
 
 
 def _add_volume(project: Project, mount: Mount, volume: AddedVolume) -> Node:
+    """Docker gives an empty volume the owner of the image's folder at each start, unless it has `nocopy`."""
     project.volumes.append(volume)
     project.declare_volume(volume.key, create_node(mount.node, {}))
-    options = {"nocopy": True} if "volume" in mount.options else None
+    options = {"nocopy": True} if "volume" in mount.options or volume.source in project.writers else None
     return _mount(mount.node, "volume", volume.target, source=volume.key, read_only=mount.read_only, volume=options)
 
 

@@ -9,9 +9,10 @@ from bootstrap.inventory.compose.attachments import Objects
 from bootstrap.inventory.compose.documents import Document
 from bootstrap.inventory.compose.merged import Service, merge
 from bootstrap.inventory.compose.nodes import Node
-from bootstrap.inventory.compose.translations import lifetimes, networks, storage
+from bootstrap.inventory.compose.translations import lifetimes, networks, owners, storage
 from bootstrap.inventory.compose.translations.project import Project
 from bootstrap.inventory.compose.translations.sources import read_sources
+from bootstrap.model.cluster import Migration
 from bootstrap.model.translated import Translated
 
 TRANSLATIONS: tuple[Callable[[Service, Project], Service], ...] = (
@@ -28,10 +29,17 @@ TRANSLATIONS: tuple[Callable[[Service, Project], Service], ...] = (
 )
 
 
-def translate(stack: str, documents: Sequence[Document], objects: Objects, top: Path) -> tuple[list[Node], Translated]:
-    """The documents for Docker. `objects` gets the mounted files. `top` is the inventory's folder."""
+def translate(
+    stack: str, documents: Sequence[Document], objects: Objects, top: Path
+) -> tuple[list[Node], Translated, tuple[Migration, ...]]:
+    """The documents for Docker, what became of the project, and the steps with which each release begins.
+
+    `objects` gets the mounted files. `top` is the inventory's folder.
+    """
     merged = merge([document.root for document in documents])
-    project = Project(stack, merged, objects, read_sources(documents, merged, top), networks.read_links(merged))
+    sources = read_sources(documents, merged, top)
+    writers = owners.find_writers(merged, sources)
+    project = Project(stack, merged, objects, sources, networks.read_links(merged), writers)
     parts = {service.name: iter(_translate_service(service, project).parts) for service in merged.services}
     roots = [
         document.with_section("services", {name: next(parts[name]) for name in document.services}).root
@@ -40,7 +48,10 @@ def translate(stack: str, documents: Sequence[Document], objects: Objects, top: 
     for path, declaration in project.declarations.items():
         roots[-1] = roots[-1].with_entry(path, declaration)
     kinds = {source.name: source.kind for source in project.sources.values()}
-    return roots, Translated(tuple(project.closed_ports), kinds, tuple(project.volumes), tuple(project.once))
+    translated = Translated(
+        tuple(project.closed_ports), kinds, tuple(project.volumes), project.private, tuple(project.once)
+    )
+    return roots, translated, tuple(owners.list_steps(writers))
 
 
 def _translate_service(service: Service, project: Project) -> Service:

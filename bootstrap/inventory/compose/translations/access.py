@@ -1,0 +1,61 @@
+"""Decides who may read the copy of a mounted file."""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+
+from bootstrap import git
+
+_NUMERIC_USER = re.compile(r"([0-9]{1,9})(?::(?:([0-9]{1,9})|.*))?")
+
+
+class Access(NamedTuple):
+    """The mode of a copy, its owner and its group."""
+
+    mode: int
+    uid: int = 0
+    gid: int = 0
+
+    @property
+    def is_private(self) -> bool:
+        return not self.mode & stat.S_IROTH
+
+    def give_to(self, user: str) -> Access:
+        """A private copy belongs to the `user` of its service. Only the image knows the number for a name."""
+        match = _NUMERIC_USER.fullmatch(user)
+        return Access(self.mode, int(match[1]), int(match[2] or 0)) if match and self.is_private else self
+
+
+@dataclass(frozen=True)
+class Modes:
+    """The permissions in the project that has this compose file."""
+
+    compose_file: Path
+
+    def read(self, file: Path, folders: Sequence[Path] = ()) -> Access:
+        """`folders` lead to the file from its mount.
+
+        Of a public file, only the execute bit counts, so that each checkout gives the same release.
+        """
+        found = file.stat()
+        mode = found.st_mode & 0o555
+        for folder in folders:
+            mode &= 0o700 | (folder.stat().st_mode & 0o011) * 0o7
+        if mode & stat.S_IROTH or os.path.realpath(file) in self._hidden_by_umask:
+            return Access(0o555 if mode & stat.S_IXUSR else 0o444)
+        return Access(mode & 0o550, found.st_uid, found.st_gid if mode & stat.S_IRGRP else 0)
+
+    @cached_property
+    def _hidden_by_umask(self) -> set[str]:
+        """With a strict umask, all committed files are private, although they are public in any other checkout."""
+        checkout = git.find_checkout(self.compose_file.parent)
+        if not checkout or self.compose_file.stat().st_mode & stat.S_IROTH:
+            return set()
+        return {str(path) for path in git.list_tracked(checkout.resolve())}
