@@ -285,7 +285,7 @@ class Migration:
     service: str
     needs: tuple[str, ...] = ()  # the services that must be healthy first
     overrides: Overrides = field(default_factory=Overrides, repr=False)
-    fix: str = ""  # what to do if it fails, for a step that the files do not have
+    spare_image: str = ""  # for a second attempt; only the step that gives volumes to their user has one
 
 
 @dataclass(frozen=True)

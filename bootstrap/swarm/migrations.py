@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from bootstrap.agent.protocol import verbs
@@ -20,6 +20,10 @@ from bootstrap.swarm.jobs import describe_end, follow_job
 _POLL_INTERVAL = 0.5  # seconds
 _REMINDER_INTERVAL = 60.0  # seconds between two messages about a migration that still runs
 _NOT_DEPLOYED = "the services that depend on it were not changed; correct the cause, then run `bootstrap up FILE` again"
+_NO_OWNER = (
+    "this step gives the folders for data to the service's `user`: write that as a number, and check that the nodes "
+    "can pull these images; to skip the step, declare the volumes `folder.*` from the plan in the compose file"
+)
 _BLOCKED = {"migration": ("has not run", "migration_blocked"), "service": ("was not deployed", "unhealthy")}  # by kind
 
 
@@ -70,15 +74,18 @@ class Migrator:
         progress = self._advance(files)
         if progress["running"]:
             self.say(f"migration {self._name(progress['running'])} of an earlier `up` still runs; waiting for it")
-            self._await(progress["job"], progress["running"], must_succeed=not progress["is_earlier"])
+            failure = self._await(progress["job"], progress["running"])
+            if failure and not progress["is_earlier"]:
+                raise self._explain_failure(failure, _NOT_DEPLOYED)
+            if failure:
+                self.say(f"warning: {failure}; it was of an earlier release")
             progress = self._advance(files)
         for migration in self.stack.migrations:
             if migration.name in progress["pending"]:
                 self._deploy_stages(migration.needs, deployed)
                 self._deploy_needed(_Waiting("migration", self._name(migration.name), migration.needs), deployed)
                 raise_if_stopping()
-                self._start(progress["job"], migration, files)
-                self._await(progress["job"], migration.name, must_succeed=True, fix=migration.fix)
+                self._run_job(progress["job"], migration, files)
                 progress = self._advance(files)
 
     def _deploy_stages(self, services: Collection[str], deployed: _Deployed) -> None:
@@ -93,6 +100,21 @@ class Migrator:
         document = {"release": files["release"], "migrations": files["migrations"]}
         return self.agent.call(verbs.ADVANCE_MIGRATIONS, self.stack.name, document=document, timeout=self.call_timeout)
 
+    def _run_job(self, job: str, migration: Migration, files: Deployment) -> None:
+        self._start(job, migration, files)
+        failure = self._await(job, migration.name)
+        if failure and migration.spare_image:
+            raise_if_stopping()
+            self.say(f"{failure}; trying again with the image {migration.spare_image}")
+            spare = replace(migration, overrides={**migration.overrides, "Image": migration.spare_image})
+            self._start(job, spare, files)
+            failure = self._await(job, migration.name)
+        if failure:
+            raise self._explain_failure(failure, _NO_OWNER if migration.spare_image else _NOT_DEPLOYED)
+
+    def _explain_failure(self, failure: str, fix: str) -> BootstrapError:
+        return BootstrapError(failure, where=f"stack {self.stack.name}", fix=fix, code="migration_failed")
+
     def _start(self, job: str, migration: Migration, files: Deployment) -> None:
         self.say(f"migration {self._name(migration.name)}: running")
         request: JobRequest = {
@@ -102,8 +124,8 @@ class Migrator:
         }  # fmt: skip
         self.agent.call(verbs.START_JOB, job, document=request, timeout=self.call_timeout)
 
-    def _await(self, job: str, migration: str, *, must_succeed: bool, fix: str = "") -> None:
-        """It has no deadline, since a migration that is stopped halfway can leave a broken schema."""
+    def _await(self, job: str, migration: str) -> str:
+        """Returns how it has failed, or "". It has no deadline, since a stop halfway can leave a broken schema."""
         name, reminded = self._name(migration), self.now()
         for state in follow_job(self.agent, job, sleep=self.sleep):
             if not state["ended"] and self.now() - reminded >= _REMINDER_INTERVAL:
@@ -111,14 +133,10 @@ class Migrator:
                 self.say(f"migration {name} still runs; `bootstrap docker FILE -- service logs {job}` shows its output")
         if state["code"] == 0:
             self.say(f"migration {name} has completed")
-            return
+            return ""
         self.show_log(self.agent, job)
         self.agent.call(verbs.REMOVE_JOB, job)
-        what = f"migration {name} has failed: {describe_end(state)}"
-        if must_succeed:
-            where = f"stack {self.stack.name}"
-            raise BootstrapError(what, where=where, fix=fix or _NOT_DEPLOYED, code="migration_failed")
-        self.say(f"warning: {what}; it was of an earlier release")
+        return f"migration {name} has failed: {describe_end(state)}"
 
     def _deploy_needed(self, waiting: _Waiting, deployed: _Deployed) -> None:
         raise_if_stopping()

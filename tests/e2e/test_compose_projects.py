@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from bootstrap.inventory.compose.translations.owners import SPARE_IMAGE
 from tests.e2e import overlay
 from tests.e2e.backups.rig import install_from_conda
 from tests.e2e.face import Face, eventually
@@ -15,13 +16,14 @@ from tests.e2e.https.rig import inside
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 CLUSTER = "witness"
-IMAGE = """\
+IMAGE = f"""\
 #!/bin/sh
-programs=$(for one in sh sleep cat getent ls df touch find sort stat chown; do which $one; done)
-archive() { tar -chf - $programs /etc/apt/apt.conf.d $(ldd $programs | sed '/:$/d' | grep -o '/[^ :]*lib[^ ]*' | sort -u); }
+programs=$(for one in sh sleep cat getent ls df touch find sort stat chown chmod; do which $one; done)
+archive() {{ tar -chf - $programs /etc/apt/apt.conf.d $(ldd $programs | sed '/:$/d' | grep -o '/[^ :]*lib[^ ]*' | sort -u); }}
 archive | docker import - localhost:1/tiny:1
 archive | docker import -c 'VOLUME /cache' - localhost:1/cache:1
 archive | docker import -c 'VOLUME /var/lib/mysql' - localhost:1/database:1
+docker tag localhost:1/tiny:1 {SPARE_IMAGE}
 programs=$(which sh sleep)
 archive | docker import - localhost:1/bare:1
 """
@@ -165,17 +167,16 @@ def test_no_command_deletes_a_database_in_the_volume_of_its_image(face):
     face.json("rollback", "db", "--yes", "--give-up", "db_app:anonymous")
 
 
-def test_the_advice_for_an_image_without_chown_works(face):
+def test_an_image_without_chown_gets_its_folder_from_another_one(face):
     app = service(NOTE, image="localhost:1/bare:1", user="991", volumes=["./data:/data"])
-    face.write(1, {"bare": {"app": app}})
-    advice = face.release("--give-up", "old", "--give-up", "db", code=1)
-    assert "add `pre_start: [{image: busybox, command: chown 991 /data}]`" in advice
+    options = ("--give-up", "old", "--give-up", "db")
+    face.write(1, {"bare": {"app": {**app, "user": "nonroot"}}})
+    assert "write that as a number" in face.release(*options, code=1)
 
-    face.write(
-        1, {"bare": {"app": {**app, "pre_start": [{"image": "localhost:1/tiny:1", "command": "chown 991 /data"}]}}}
-    )
-    face.release("--give-up", "old", "--give-up", "db")
+    face.write(1, {"bare": {"app": app, "other": {**app, "user": "992", "command": ["sleep", "9999"]}}})
+    assert f"trying again with the image {SPARE_IMAGE}" in face.release(*options)
     assert face.look("bare", "read row </data/rows; echo $row") == "1"
+    face.run("ssh", str(face.file), "--service", "bare_other", "--", "sh", "-c", "echo row >/data/own")
 
 
 def test_the_containers_see_what_they_see_with_compose(face, tmp_path):

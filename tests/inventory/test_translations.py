@@ -10,6 +10,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from bootstrap.inventory import reading
+from bootstrap.inventory.compose.reading import Project as Settings
+from bootstrap.inventory.compose.reading import read_stack
 from bootstrap.swarm.stack import deployment, stack_hash
 
 INVENTORY = """\
@@ -159,58 +161,51 @@ def test_a_checkout_with_a_strict_umask_gives_the_same_release(project):
         subprocess.run(["git", *words], cwd=project.folder, check=True)
 
     (project.folder / "conf/site").chmod(0o600)
+    (project.folder / "c0.yml").chmod(0o600)
     project.read(web)
     assert project.list_files()["/conf/site"] == (0o400, b"site")
 
-    (project.folder / "c0.yml").chmod(0o600)
+    (project.folder / ".git").chmod(0o700)
     project.read(web)
     assert project.list_files() == {"/conf/site": (0o444, b"site"), "/key": (0o400, b"secret")}
     assert stack_hash(project.stack) == usual
 
 
 def test_a_folder_for_data_is_given_to_its_user_before_all_other_steps(project):
-    web = {"user": "991:7", "volumes": ["./data:/data", "./logs:/logs"], "pre_start": [{"command": "migrate"}]}
-    project.read(web, reader={"user": "2000", "volumes": ["./data:/in:ro"]}, worker={"volumes": ["./data:/data"]})
+    web = {"user": "991:", "volumes": ["./data:/data", "./logs:/logs"], "pre_start": [{"command": "migrate"}]}
+    project.read(web, reader={"user": "2000", "volumes": ["./data:/in:ro"]}, worker={"volumes": ["./logs:/logs"]})
 
     first, second = project.stack.migrations
-    assert (first.service, first.overrides["Args"], second.name) == (
-        "web",
-        ["991:7", "/data", "/logs"],
-        "web.pre_start.1",
-    )
+    assert (first.service, first.overrides["Args"]) == ("web", ["991", "/data", "", "/logs", "777"])
     assert all(mount["volume"]["nocopy"] for own in project.services.values() for mount in own["volumes"])
-    assert project.codes == []
+    assert (second.name, project.codes) == ("web.pre_start.1", [])
 
 
 @pytest.mark.parametrize(
-    ("keys", "others", "has_nocopy"),
+    ("keys", "others"),
     [
-        ({"user": "0:7"}, {}, False),
-        ({"user": "999", "volumes": ["./data:/var/lib/mysql"]}, {}, False),
-        ({}, {"top": {"volumes": {"folder.data": {}}}}, False),
-        ({"pre_start": [{"image": "busybox", "command": "chown 991 /data"}]}, {}, True),
-        (
-            {"pre_start": [{"user": "0", "command": "chmod 777 /data"}]},
-            {"worker": {"user": "7", "volumes": ["./data:/data"]}},
-            True,
-        ),
-        (
-            {"depends_on": {"init": {"condition": "service_completed_successfully"}}},
-            {"init": {"volumes": ["./data:/data"]}},
-            True,
-        ),
+        ({"user": "0:7"}, {}),
+        ({"user": "999", "volumes": ["./data:/var/lib/mysql"]}, {}),
+        ({}, {"db": {"volumes": ["./data:/var/lib/mysql"]}}),
+        ({"deploy": {"mode": "global"}}, {"top": {"volumes": {"folder.data": {}}}}),
     ],
 )
-def test_no_step_is_added_where_the_folder_has_its_owner(project, keys, others, has_nocopy):
+def test_a_volume_keeps_the_owner_from_its_image(project, keys, others):
     web = project.read({"user": "991", "volumes": ["./data:/data"], **keys}, **others)
-    assert [migration for migration in project.stack.migrations if migration.fix] == []
-    assert ("volume" in web["volumes"][0], project.codes) == (has_nocopy, [])
+    assert (project.stack.migrations, "volume" in web["volumes"][0], project.codes) == ((), False, [])
 
 
-@pytest.mark.parametrize("other", [{"user": "7"}, {"user": "991", "deploy": {"mode": "global"}}])
-def test_a_folder_that_cannot_get_one_owner_is_refused(project, other):
-    project.read({"user": "991", "volumes": ["./data:/data"]}, other={**other, "volumes": ["./data:/data"]})
-    assert "E192" in project.codes
+def test_a_user_is_refused_if_its_service_also_starts_without_a_release(project):
+    web = {"user": "991", "volumes": ["./data:/var/lib/mysql"]}
+    project.read({**web, "deploy": {"mode": "global"}})
+    assert [problem.what[:12] for problem in project.problems if problem.code == "E192"] == ["on each node"]
+
+    project.read(web)
+    assert project.codes == []
+    stack = read_stack(
+        "app", project.stack.files, {}, {}, project.folder, dumped=["app_web"], project=Settings(), strict=True
+    )
+    assert [problem.code for problem in stack.problems(None)] == ["E192"]
 
 
 def test_a_folder_for_data_is_one_volume_with_a_home(project):

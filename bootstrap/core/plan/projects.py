@@ -75,8 +75,8 @@ def _note_mounts(stack: Stack) -> Iterator[Note]:
         message = f"stack {stack.name} mounts read-only copies of {', '.join(sent)}"
         yield Note("project_files", None, message, "a change of these files is a release")
     for owner, paths in translated.private.items():
-        readers = f"user {owner} and root" if owner else "root"
-        message = f"in stack {stack.name}, these files stay private to {readers}: {shorten_list(sorted(set(paths)))}"
+        names = shorten_list(sorted(set(paths)))
+        message = f"in stack {stack.name}, these files keep their private mode, and belong to user {owner}: {names}"
         fix = "if a service runs as another user, write its number as `user`, or let all users read the file here"
         yield Note("project_files", None, message, fix)
     volumes = (f"{_describe_source(volume)} in volume {stack.name}_{volume.key}" for volume in translated.volumes)

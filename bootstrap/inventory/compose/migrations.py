@@ -33,7 +33,7 @@ class Order(NamedTuple):
 def take_order(roots: Sequence[Node], variables: Substitution, *, translates: bool) -> Order:
     merged = merge(roots)
     graph, services = _read_graph(merged), {service.name: service for service in merged.services}
-    jobs = {name for service in merged.services for name in list_awaited_jobs(service) if name in graph}
+    jobs = {name for entries in graph.values() for name, node in entries.items() if _condition(node) == _COMPLETED}
     migrations, needed = list[Migration](), dict[str, set[str]]()
     for name in _sort(graph):
         needed[name] = {other for direct in graph[name] for other in (direct, *needed[direct])}
@@ -89,10 +89,6 @@ def read_dependencies(service: Service) -> dict[str, Node]:
     for node in service.every("depends_on"):
         entries |= {item.text: item for item in node.items} | node.entries
     return entries
-
-
-def list_awaited_jobs(service: Service) -> list[str]:
-    return [name for name, node in read_dependencies(service).items() if _condition(node) == _COMPLETED]
 
 
 def _sort(graph: _Graph) -> list[str]:

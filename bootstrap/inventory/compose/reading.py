@@ -97,7 +97,7 @@ def read_stack(
     has_dotenv = bool(project and (project.env_file or os.path.isfile(directory / dotenv)))  # noqa: PTH113 - Path.is_file can fail
     env_file = str(dotenv) if has_dotenv else ""
     blockers = reader.read_project(name, directory, env_file, usual) if project else ()
-    roots = reader.read(name, directory, [(directory / path, text) for path, text in files])
+    roots = reader.read(name, directory, [(directory / path, text) for path, text in files], dumped)
     order = take_order(roots, reader.variables, translates=strict) if project else Order(roots)
     merged, findings, variables = merge(order.roots), reader.findings, reader.variables
     check_stack(name, merged)
@@ -239,7 +239,9 @@ class _Reader:
         used |= {secret.variable for build in self.builds for secret in build.secrets if secret.variable}
         return tuple(sorted((self.overridden & used) - NODE_VARIABLES.keys() - env.keys()))
 
-    def read(self, name: str, directory: Path, files: Sequence[tuple[Path, str]]) -> list[Node]:
+    def read(
+        self, name: str, directory: Path, files: Sequence[tuple[Path, str]], dumped: Collection[str]
+    ) -> list[Node]:
         """The corrected documents. Empty if a file is unreadable, because the rest would seem to be incomplete."""
         # Docker resolves all relative paths from the folder of the first file.
         per_file = [self._split(path, text, (files[0][0].parent, path.parent)) for path, text in files]
@@ -251,7 +253,9 @@ class _Reader:
             if all(per_file):
                 roots = [document.root for document in corrected]
                 if self.findings.translates:
-                    roots, self.translated, self.first_steps = translate(name, corrected, self.objects, directory)
+                    roots, self.translated, self.first_steps = translate(
+                        name, corrected, self.objects, directory, dumped
+                    )
                 _check_empty(per_file[0][-1].root.file, documents, roots)
                 return roots
         return []

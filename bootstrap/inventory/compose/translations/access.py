@@ -56,6 +56,10 @@ class Modes:
     def _hidden_by_umask(self) -> set[str]:
         """With a strict umask, all committed files are private, although they are public in any other checkout."""
         checkout = git.find_checkout(self.compose_file.parent)
-        if not checkout or self.compose_file.stat().st_mode & stat.S_IROTH:
+        if not checkout or not (_is_private(self.compose_file) and _is_private(checkout / ".git")):
             return set()
         return {str(path) for path in git.list_tracked(checkout.resolve())}
+
+
+def _is_private(path: Path) -> bool:
+    return path.exists() and not path.stat().st_mode & stat.S_IROTH

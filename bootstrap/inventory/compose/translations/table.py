@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
 from bootstrap.inventory.compose.attachments import Objects
@@ -30,15 +30,16 @@ TRANSLATIONS: tuple[Callable[[Service, Project], Service], ...] = (
 
 
 def translate(
-    stack: str, documents: Sequence[Document], objects: Objects, top: Path
+    stack: str, documents: Sequence[Document], objects: Objects, top: Path, dumped: Collection[str]
 ) -> tuple[list[Node], Translated, tuple[Migration, ...]]:
     """The documents for Docker, what became of the project, and the steps with which each release begins.
 
-    `objects` gets the mounted files. `top` is the inventory's folder.
+    `objects` gets the mounted files. `top` is the inventory's folder. `dumped`: see `read_stack`.
     """
     merged = merge([document.root for document in documents])
     sources = read_sources(documents, merged, top)
     writers = owners.find_writers(merged, sources)
+    owners.check_writers(writers, [own.name for own in merged.services if f"{stack}_{own.name}" in dumped])
     project = Project(stack, merged, objects, sources, networks.read_links(merged), writers)
     parts = {service.name: iter(_translate_service(service, project).parts) for service in merged.services}
     roots = [
