@@ -285,7 +285,7 @@ class Migration:
     service: str
     needs: tuple[str, ...] = ()  # the services that must be healthy first
     overrides: Overrides = field(default_factory=Overrides, repr=False)
-    spare_image: str = ""  # for a second attempt; only the step that gives volumes to their user has one
+    spare_image: str = ""  # for a second attempt; only the step that gives volumes their owner has one
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ from typing import NamedTuple
 FILES = "files"  # a file or a folder that travels with the release
 EMPTY = "empty"  # a folder without files that is only read
 DATA = "data"  # a folder that becomes a volume
+OWNER_STEP = ".pre_start.0"  # ends the name of the job that gives the volumes of a service their owner
 _PLAIN_PATH = re.compile(r"[a-z0-9_/-]{0,59}[a-z0-9]")
 
 
@@ -33,6 +34,16 @@ class AddedVolume(NamedTuple):
     source: str = ""
 
 
+class PrivateCopy(NamedTuple):
+    """A file that not all users of a service can read. `name` is its path in the project, or that of its secret."""
+
+    service: str
+    name: str
+    mode: int
+    uid: str
+    gid: str
+
+
 class Stage(NamedTuple):
     """A service that is only deployed when those that it `needs` are healthy."""
 
@@ -47,7 +58,7 @@ class Translated:
     closed_ports: tuple[ClosedPort, ...] = ()
     kinds: Mapping[str, str] = field(default_factory=dict)  # by the path of each mount from the project, such as ./data
     volumes: tuple[AddedVolume, ...] = ()
-    private: Mapping[int, list[str]] = field(default_factory=dict)  # by owner: the copies that others cannot read
+    private: tuple[PrivateCopy, ...] = ()
     once: tuple[str, ...] = ()  # the services that run again in each release if they have ended
     free: tuple[str, ...] = ()  # the services that wait for no other, not even indirectly
     stages: tuple[Stage, ...] = ()  # each after those that it needs

@@ -21,8 +21,8 @@ _POLL_INTERVAL = 0.5  # seconds
 _REMINDER_INTERVAL = 60.0  # seconds between two messages about a migration that still runs
 _NOT_DEPLOYED = "the services that depend on it were not changed; correct the cause, then run `bootstrap up FILE` again"
 _NO_OWNER = (
-    "this step gives the folders for data to the service's `user`: write that as a number, and check that the nodes "
-    "can pull these images; to skip the step, declare the volumes `folder.*` from the plan in the compose file"
+    "this step gives the folders for data their owner: write `user` as a number, and check that the nodes can pull "
+    "these images; to skip the step, declare the volumes `folder.*` from the plan in the compose file"
 )
 _BLOCKED = {"migration": ("has not run", "migration_blocked"), "service": ("was not deployed", "unhealthy")}  # by kind
 

@@ -320,6 +320,7 @@ def _attached(stack: Stack) -> str:
     beside = [text.reveal() for _, text in stack.beside]
     if stack.compose:
         beside = ["compose", *(variable.reveal() for variable in stack.filled)]
+        beside += map(json.dumps, stack.translated.private)
     return json.dumps([stack.extended, beside, [_object(file) for file in stack.objects]], sort_keys=True)
 
 

@@ -1,4 +1,4 @@
-"""Twelve projects run under real Compose and under `up`, and their containers see the same, also after a second release."""
+"""Thirteen projects run under real Compose and under `up`, and their containers see the same, also after a second release."""
 
 import json
 import os
@@ -23,6 +23,7 @@ archive() {{ tar -chf - $programs /etc/apt/apt.conf.d $(ldd $programs | sed '/:$
 archive | docker import - localhost:1/tiny:1
 archive | docker import -c 'VOLUME /cache' - localhost:1/cache:1
 archive | docker import -c 'VOLUME /var/lib/mysql' - localhost:1/database:1
+archive | docker import -c 'USER 1000' - localhost:1/user:1
 docker tag localhost:1/tiny:1 {SPARE_IMAGE}
 programs=$(which sh sleep)
 archive | docker import - localhost:1/bare:1
@@ -93,11 +94,12 @@ PROJECTS = {
         {"app": service(NOTE, user="991:7", cap_drop=["ALL"], volumes=["./data:/data", "./spool:/etc/apt"])},
         "touch /etc/apt/new; ls /etc/apt; stat -c %u:%g /data /data/rows /etc/apt",
     ),
-    "private": ({"app": service(volumes=["./key:/key:ro"])}, "cat /key; stat -c %u /key; find /key -perm /077"),
+    "private": ({"app": service(volumes=["./key:/key:ro"], secrets=["key"])}, "set /key /run/secrets/key; cat $@; stat -c %u $@; find $@ -perm /077"),
+    "uploads": ({"app": service(NOTE, image="localhost:1/user:1", volumes=["./uploads:/data"])}, f"{ROWS}; stat -c %u,%a /data"),
     "variables": ({"app": service(environment={"A": "${NAME}, ${UNSET:-$$x}"}, expose=[80])}, 'echo "$A $RELEASE"'),
 }  # fmt: skip
 # What the users of Compose must do by hand.
-PREPARE = {"owner": "install -d -o 991 -g 7 data spool", "private": "chown 1000 key"}
+PREPARE = {"owner": "install -d -o 991 -g 7 data spool", "private": "chown 1000 key", "uploads": "chown 1000 uploads"}
 
 
 class Witness(Face):
@@ -111,14 +113,20 @@ class Witness(Face):
             }
             files |= {
                 "conf/sub/run.sh": "#!/usr/bin/sh\necho script\n",
-                "compose.yml": json.dumps({"services": services}),
+                "compose.yml": json.dumps(
+                    {"services": services, "secrets": {"key": {"file": "key"}}}
+                    if name == "private"
+                    else {"services": services}
+                ),
             }
             for path, text in files.items():
                 file = self.file.parent / name / path
                 file.parent.mkdir(parents=True, exist_ok=True)
                 file.write_text(text)
                 file.chmod(MODES.get(path, 0o644))
-            os.chown(self.file.parent / name / "key", 1000, 1000)
+            (self.file.parent / name / "uploads").mkdir(0o700, exist_ok=True)
+            for path in ("key", "uploads"):
+                os.chown(self.file.parent / name / path, 1000, 1000)
         stacks = {name: {"files": [f"{name}/compose.yml"], "compose": True} for name in projects}
         self.file.write_text(INVENTORY.format(version=version, stacks=json.dumps(stacks)))
 
@@ -171,7 +179,7 @@ def test_an_image_without_chown_gets_its_folder_from_another_one(face):
     app = service(NOTE, image="localhost:1/bare:1", user="991", volumes=["./data:/data"])
     options = ("--give-up", "old", "--give-up", "db")
     face.write(1, {"bare": {"app": {**app, "user": "nonroot"}}})
-    assert "write that as a number" in face.release(*options, code=1)
+    assert "write `user` as a number" in face.release(*options, code=1)
 
     face.write(1, {"bare": {"app": app, "other": {**app, "user": "992", "command": ["sleep", "9999"]}}})
     assert f"trying again with the image {SPARE_IMAGE}" in face.release(*options)

@@ -125,16 +125,18 @@ def test_a_changed_file_is_a_release(project, change):
 
 
 @pytest.mark.parametrize(
-    ("file_mode", "folder_mode", "user", "expected"),
+    ("mount", "file_mode", "folder_mode", "user", "expected"),
     [
-        (0o600, 0o755, None, (0o400, "here", "0")),
-        (0o750, 0o755, "node", (0o550, "here", "here")),
-        (0o640, 0o755, "991:7", (0o440, "991", "7")),
-        (0o644, 0o700, "991", (0o400, "991", "0")),
-        (0o644, 0o711, "991", (0o444, None, None)),
+        ("./keys/sub/key", 0o600, 0o755, "", (0o400, "here", "0")),
+        ("./keys/sub/key", 0o750, 0o755, "node", (0o550, "here", "here")),
+        ("./keys/sub/key", 0o640, 0o755, "991:7", (0o440, "991", "7")),
+        ("./keys/sub/key", 0o644, 0o700, "991", (0o444, None, None)),
+        ("./keys", 0o600, 0o755, "991", (0o400, "here", "0")),
+        ("./keys", 0o644, 0o700, "991", (0o400, "here", "0")),
+        ("./keys", 0o644, 0o711, "991", (0o444, None, None)),
     ],
 )
-def test_a_private_file_stays_private(project, file_mode, folder_mode, user, expected):
+def test_a_private_file_stays_private(project, mount, file_mode, folder_mode, user, expected):
     project.write({"keys/sub/key": "secret"})
     key = project.folder / "keys/sub/key"
     key.chmod(file_mode)
@@ -142,12 +144,30 @@ def test_a_private_file_stays_private(project, file_mode, folder_mode, user, exp
     mode, uid, gid = expected
     here = key.stat()
 
-    (own,) = project.read({"volumes": ["./keys:/keys:ro"], **({"user": user} if user else {})})["secrets"]
+    (own,) = project.read({"volumes": [f"{mount}:/keys:ro"], "user": user})["secrets"]
 
     assert own["mode"] == mode
     assert own.get("uid") == (str(here.st_uid) if uid == "here" else uid)
     assert own.get("gid") == (str(here.st_gid) if gid == "here" else gid)
-    assert list(project.stack.translated.private.values()) == [["./keys/sub/key"]] * bool(uid)
+    assert [copy.name for copy in project.stack.translated.private] == ["./keys/sub/key"] * bool(uid)
+
+
+@pytest.mark.parametrize("kind", ["secrets", "configs"])
+def test_the_private_file_of_a_secret_stays_private_unless_its_service_gives_a_mode(project, kind):
+    project.write({"key": "secret"})
+    top = {kind: {name: {"file": "key"} for name in "abc"}}
+    web = {"user": "991", kind: ["a", {"source": "b", "uid": "7"}, {"source": "c", "mode": 0o444}]}
+    assert project.read(web, top=top)[kind] == web[kind]
+    public = stack_hash(project.stack)
+
+    (project.folder / "key").chmod(0o600)
+
+    assert project.read(web, top=top)[kind] == [
+        {"source": "a", "mode": 0o400, "uid": "991", "gid": "0"},
+        {"source": "b", "mode": 0o400, "uid": "7", "gid": "0"},
+        {"source": "c", "mode": 0o444},
+    ]
+    assert stack_hash(project.stack) != public
 
 
 @pytest.mark.process
@@ -176,9 +196,24 @@ def test_a_folder_for_data_is_given_to_its_user_before_all_other_steps(project):
     project.read(web, reader={"user": "2000", "volumes": ["./data:/in:ro"]}, worker={"volumes": ["./logs:/logs"]})
 
     first, second = project.stack.migrations
-    assert (first.service, first.overrides["Args"]) == ("web", ["991", "/data", "", "/logs", "777"])
+    assert first.overrides["Args"] == ["/data", "991", "", "true", "/logs", "991", "777", "true"]
     assert all(mount["volume"]["nocopy"] for own in project.services.values() for mount in own["volumes"])
     assert (second.name, project.codes) == ("web.pre_start.1", [])
+
+
+@pytest.mark.parametrize("mode", [0o700, 0o777])
+def test_a_volume_gets_the_owner_and_mode_of_its_folder(project, mode):
+    folder = project.folder / "data"
+    folder.mkdir()
+    folder.chmod(mode)
+    web = project.read({"volumes": ["./data:/data"]})
+
+    (step,) = project.stack.migrations
+    assert step.overrides["Args"] == ["/data", f"{folder.stat().st_uid}:{folder.stat().st_gid}", f"{mode:o}", "false"]
+    assert "volume" not in web["volumes"][0]
+
+    project.read({"volumes": ["./data:/data"], "cap_drop": ["ALL"]})
+    assert project.stack.migrations == ()
 
 
 @pytest.mark.parametrize(

@@ -44,8 +44,9 @@ def command(run: Run, file: Path, provider: str, trial: bool) -> None:
     """Write a starter inventory.
 
     The file is valid as written, and its comments show further settings. The cluster is named after the file: `prod.yml`
-    describes the cluster `prod`. An existing file is never overwritten. A compose file in its folder becomes a stack,
-    for which `validate` may ask for a `registry`. On a cloud, its volumes get a pool with a data disk.
+    describes the cluster `prod`. An existing file is never overwritten. A compose file in its folder, or those in
+    `COMPOSE_FILE`, become a stack, for which `validate` may ask for a `registry`. On a cloud, its volumes get a pool
+    with a data disk.
 
     The region and the project come from your settings for `aws` or `gcloud`. Nothing is contacted.
     """
@@ -79,14 +80,15 @@ def _read_dotenv(folder: Path) -> dict[str, str]:
 
 
 def _find_compose_files(folder: Path) -> list[str]:
-    if listed := _read_dotenv(folder).get("COMPOSE_FILE"):
-        return listed.split(":")
+    variables = _read_dotenv(folder) | dict(os.environ)
+    if listed := variables.get("COMPOSE_FILE"):
+        return listed.split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
     return [name for name in COMPOSE_FILES if os.path.isfile(folder / name)][:1]  # noqa: PTH113 - Path.is_file can fail
 
 
-def _choose_env_file(files: list[str]) -> str | None:
-    """The file that has named a compose file in another folder. None stands for the one beside the compose file."""
-    return None if Path(files[0]).parent == Path() else ".env"
+def _choose_env_file(folder: Path, files: list[str]) -> str | None:
+    """Compose prefers that of the folder in which it runs. None stands for the one beside the compose file."""
+    return ".env" if Path(files[0]).parent != Path() and _read_dotenv(folder) else None
 
 
 def _list_left_out(folder: Path, files: list[str]) -> Iterator[str]:
@@ -95,13 +97,15 @@ def _list_left_out(folder: Path, files: list[str]) -> Iterator[str]:
         if override.name not in files:
             yield f"{override.name} is left out; add it to `files` unless it is for development"
     second = Path(files[0]).parent / ".env"
-    if _choose_env_file(files) and _read_dotenv(folder / second.parent).keys() - _read_dotenv(folder).keys():
+    if _choose_env_file(folder, files) and _read_dotenv(folder / second.parent).keys() - _read_dotenv(folder).keys():
         yield f"{second} is left out, because a stack has one env file; copy its variables to .env"
 
 
 def _needs_disk(provider: str, folder: Path, files: list[str]) -> bool:
     on_cloud = provider_named(provider).machine_type is not None
-    return on_cloud and needs_home(_name_project(folder, files), folder, files, _choose_env_file(files), os.environ)
+    return on_cloud and needs_home(
+        _name_project(folder, files), folder, files, _choose_env_file(folder, files), os.environ
+    )
 
 
 def _name_project(folder: Path, files: list[str]) -> str:
@@ -122,7 +126,7 @@ def _add_stack(text: str, folder: Path, files: list[str]) -> str:
     listed = ", ".join(name if re.fullmatch(r"[\w./-]+\.ya?ml", name) else json.dumps(name) for name in files)
     stack = f"stacks:\n  {_quote(_name_project(folder, files))}:\n    files: [{listed}]\n"
     stack += "    compose: true         # read and run it as `docker compose` does\n"
-    env_file = _choose_env_file(files)
+    env_file = _choose_env_file(folder, files)
     hint = "# env_file: .env.production  # list it in .gitignore and .dockerignore"
     hints = f"    env_file: {env_file}\n" if env_file else f"    {hint}\n"
     hints += "    # registry: ghcr.io/acme     # for the images that `up` builds; clouds and `autoscale` require it\n"

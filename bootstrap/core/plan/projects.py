@@ -12,7 +12,7 @@ from bootstrap.core.data.survey import DataSurvey
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster, Stack
 from bootstrap.model.resource import Action, Change, Plan
-from bootstrap.model.translated import DATA, EMPTY, FILES, AddedVolume, name_folder
+from bootstrap.model.translated import DATA, EMPTY, FILES, OWNER_STEP, AddedVolume, name_folder
 from bootstrap.swarm.anonymous import ask_anonymous
 from bootstrap.swarm.view import View
 
@@ -74,15 +74,17 @@ def _note_mounts(stack: Stack) -> Iterator[Note]:
     ]:
         message = f"stack {stack.name} mounts read-only copies of {', '.join(sent)}"
         yield Note("project_files", None, message, "a change of these files is a release")
-    for owner, paths in translated.private.items():
-        names = shorten_list(sorted(set(paths)))
-        message = f"in stack {stack.name}, these files keep their private mode, and belong to user {owner}: {names}"
-        fix = "if a service runs as another user, write its number as `user`, or let all users read the file here"
+    copies = (f"{own.name} in {own.service} ({own.mode:04o}, {own.uid}:{own.gid})" for own in translated.private)
+    if private := ", ".join(copies):
+        message = f"stack {stack.name} keeps these files private, with this mode and owner: {private}"
+        fix = "if a service cannot read one, mount that file by itself, and write the service's `user` as a number"
         yield Note("project_files", None, message, fix)
     volumes = (f"{_describe_source(volume)} in volume {stack.name}_{volume.key}" for volume in translated.volumes)
     if kept := ", ".join(dict.fromkeys(volumes)):
-        fix = "`backup.data` in the inventory saves a volume"
-        yield Note("project_data", None, f"stack {stack.name} keeps {kept}", fix)
+        fix = "`backup.data` in the inventory saves a volume; if an image does not run as root, write its `user`"
+        has_step = any(migration.name.endswith(OWNER_STEP) for migration in stack.migrations)
+        message = f"stack {stack.name} keeps {kept}" + "; each release begins with a step that sets owners" * has_step
+        yield Note("project_data", None, message, fix)
 
 
 def _describe_source(volume: AddedVolume) -> str:

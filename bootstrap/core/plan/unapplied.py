@@ -13,6 +13,7 @@ from bootstrap.core.health.networks import advise_new_network, find_lacking_keys
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import DescribesKept, PartlyApplied, Plan, Resource
+from bootstrap.model.translated import OWNER_STEP
 from bootstrap.providers.base import Provider
 from bootstrap.swarm.view import View
 
@@ -127,7 +128,7 @@ def ignored_sizes(cluster: Cluster, provider: Provider) -> Iterator[Note]:
 
 def preview_notes(stack: str, preview: Preview) -> Iterator[Note]:
     """For a plan: tags that have moved, labels that existing volumes do not get, and the migrations that will run."""
-    if names := ", ".join(f"{stack}_{name}" for name in preview.get("migrations", ())):
+    if names := ", ".join(f"{stack}_{name}" for name in preview.get("migrations", ()) if not name.endswith(OWNER_STEP)):
         message = f"stack {stack} runs these migrations before the services that depend on them change: {names}"
         yield Note(
             "migrations",

@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from bootstrap.inventory.compose.differences import check_env_file
 from bootstrap.inventory.compose.documents import Document, report_unreadable
@@ -88,6 +89,7 @@ class Objects:
 
     variables: Substitution
     collected: dict[tuple[str, str], StackFile] = field(default_factory=dict)
+    paths: dict[tuple[str, str], Path] = field(default_factory=dict)  # of those that were read from a file
 
     def attach(self, document: Document) -> Document:
         """Read the content of a document's configs and secrets, and replace their entries."""
@@ -99,12 +101,15 @@ class Objects:
 
     def _attach(self, document: Document, kind: str, key: str, node: Node) -> Node:
         sources = [node.entries[source] for source in _SOURCES if source in node.entries]
+        self.paths.pop((kind, key), None)
         if node.text_at("external") == "true":
             return node.without("content", "environment")
         if len(sources) > 1:
             what = f"`{sources[0].path[-1]}` and `{sources[1].path[-1]}` both provide the content"
             sources[1].report("E069", what, "remove one of the two", at_key=True)
         elif sources and "driver" not in node.entries and (data := self._read(document, sources[0], MAX_SIZES[kind])):
+            if "file" in node.entries:
+                self.paths[kind, key] = document.find(sources[0].text)
             return self.add(kind, key, data, node)
         return node
 

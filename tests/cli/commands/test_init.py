@@ -193,3 +193,9 @@ def test_a_compose_file_in_another_folder_keeps_the_variables(init, tmp_path, se
     assert (cluster.stacks[0].name, cluster.stacks[0].images) == ("shop", {"web": "web:1"})
     assert any(pool.disks for pool in cluster.pools)
     assert ("deploy/.env is left out" in messages) == is_left_out
+
+
+def test_the_shell_chooses_the_compose_files_before_the_env_file(init):
+    files = {"a.yml": DATABASE, "b.yml": "services: {}", ".env": "COMPOSE_FILE=c.yml\nCOMPOSE_PATH_SEPARATOR=;"}
+    cluster, _ = init("local", files=files, COMPOSE_FILE="a.yml;b.yml")
+    assert [name for name, _ in cluster.stacks[0].files] == ["a.yml", "b.yml"]

@@ -1,4 +1,4 @@
-"""Decides who may read the copy of a mounted file."""
+"""Reads the owners and modes of the project's files and folders."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NUMERIC_USER = re.compile(r"([0-9]{1,9})(?::(?:([0-9]{1,9})|.*))?")
 
 
 class Access(NamedTuple):
-    """The mode of a copy, its owner and its group."""
+    """A mode, with the owner and the group."""
 
     mode: int
     uid: int = 0
@@ -27,10 +27,14 @@ class Access(NamedTuple):
     def is_private(self) -> bool:
         return not self.mode & stat.S_IROTH
 
+    @property
+    def is_open(self) -> bool:
+        return bool(self.mode & stat.S_IWOTH)
+
     def give_to(self, user: str) -> Access:
-        """A private copy belongs to the `user` of its service. Only the image knows the number for a name."""
+        """For a file that is meant for the service with this `user`. Only the image knows the number for a name."""
         match = _NUMERIC_USER.fullmatch(user)
-        return Access(self.mode, int(match[1]), int(match[2] or 0)) if match and self.is_private else self
+        return Access(self.mode, int(match[1]), int(match[2] or 0)) if match else self
 
 
 @dataclass(frozen=True)
@@ -51,6 +55,14 @@ class Modes:
         if mode & stat.S_IROTH or os.path.realpath(file) in self._hidden_by_umask:
             return Access(0o555 if mode & stat.S_IXUSR else 0o444)
         return Access(mode & 0o550, found.st_uid, found.st_gid if mode & stat.S_IRGRP else 0)
+
+    def read_folder(self, folder: Path) -> Access:
+        """Of a folder for data. Compose creates a missing one for root."""
+        try:
+            found = folder.stat()
+        except OSError:
+            return Access(0o755)
+        return Access(0o755 if self._hidden_by_umask else found.st_mode & 0o777, found.st_uid, found.st_gid)
 
     @cached_property
     def _hidden_by_umask(self) -> set[str]:

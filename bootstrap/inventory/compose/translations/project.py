@@ -10,28 +10,30 @@ from bootstrap.inventory.compose.attachments import Objects
 from bootstrap.inventory.compose.autoscale import find_limits
 from bootstrap.inventory.compose.merged import Merged, Service
 from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.translations.access import Modes
 from bootstrap.inventory.compose.translations.owners import Writer
 from bootstrap.inventory.compose.translations.sources import Source
-from bootstrap.model.translated import AddedVolume, ClosedPort
+from bootstrap.model.translated import AddedVolume, ClosedPort, PrivateCopy
 
 
 @dataclass
 class Project:
     """`sources` are by the item of `volumes`. `links` has each service's other names, with the services that use them.
 
-    `writers` are by the path of each folder whose volume needs another owner than root.
+    `writers` are by the path of each folder whose volume needs an owner or a mode.
     """
 
     name: str
     merged: Merged
     objects: Objects
+    modes: Modes
     sources: Mapping[Node, Source]
     links: Mapping[str, Mapping[str, list[Service]]]
     writers: Mapping[str, list[Writer]]
     declarations: dict[tuple[str, str], Node] = field(default_factory=dict)  # new ones, by section and key
     closed_ports: list[ClosedPort] = field(default_factory=list)
     volumes: list[AddedVolume] = field(default_factory=list)
-    private: dict[int, list[str]] = field(default_factory=dict)  # see Translated
+    private: list[PrivateCopy] = field(default_factory=list)
     once: list[str] = field(default_factory=list)
 
     def declare_volume(self, key: str, settings: Node) -> None:

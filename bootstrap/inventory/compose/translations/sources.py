@@ -53,9 +53,10 @@ class Source:
     name: str
     kind: str
     files: Mapping[str, Content] = field(default_factory=dict)
+    access: Access = Access(0o755)  # noqa: RUF009 - a tuple; only of a folder for data
 
 
-def read_sources(documents: Sequence[Document], merged: Merged, top: Path) -> dict[Node, Source]:
+def read_sources(documents: Sequence[Document], merged: Merged, top: Path, modes: Modes) -> dict[Node, Source]:
     """By the item of `volumes`. A path that cannot be used is reported, and counts as an empty folder."""
     folders = {node: document.folders[0] for document in documents for node in document.root.walk()}
     by_path: dict[Path, list[Mount]] = {}
@@ -63,7 +64,6 @@ def read_sources(documents: Sequence[Document], merged: Merged, top: Path) -> di
         path = folders[mount.node] / os.path.expanduser(mount.source)  # noqa: PTH111 - Path.expanduser can fail
         by_path.setdefault(_normalise(path), []).append(mount)
     start = _normalise(documents[-1].folders[0])
-    modes = Modes(_normalise(Path(documents[-1].root.file.name)))
     project = _Folder(start, (git.find_checkout(start) or start, _normalise(top)), modes)
     sources = {path: project.read(path, mounts) for path, mounts in by_path.items()}
     for path, source in sources.items():
@@ -124,7 +124,7 @@ class _Folder:
             return Source(name, FILES, {"": Content(name, _read_file(path), self.modes.read(path))})
         files, folders = self._list_folder(path, written)
         if not _list_content(files):
-            return Source(name, _judge_empty(path, written))
+            return Source(name, _judge_empty(path, written), access=self.modes.read_folder(path))
         _check_folder(path, files, folders, written)
         return Source(name, FILES, _read_files(path, name, files, self.modes))
 
@@ -237,7 +237,7 @@ def _check_ignored(folder: Path, files: Sequence[str]) -> None:
     if ignored is None:
         raise _refuse("Git does not say whether it ignores this folder", "install Git, and let `git status` work here")
     if ignored:
-        hint = "move them out of it, commit them, or mount each file by itself"
+        hint = "mount each file by itself, or move them out of it; commit them only if they are no secrets"
         raise _refuse(f"Git ignores {ignored} of its files, so this folder is not copied", hint)
 
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Any
 
 from bootstrap.agent.protocol.homes import is_temporary
 from bootstrap.inventory.compose import scalars
 from bootstrap.inventory.compose.attachments import MAX_SIZES
-from bootstrap.inventory.compose.merged import Service
+from bootstrap.inventory.compose.merged import Service, source_of
 from bootstrap.inventory.compose.mounts import Mount, read_mounts
 from bootstrap.inventory.compose.nodes import Node
+from bootstrap.inventory.compose.translations.access import Access
 from bootstrap.inventory.compose.translations.project import (
     Project,
     create_node,
@@ -22,7 +22,7 @@ from bootstrap.inventory.compose.translations.project import (
     without_keys,
 )
 from bootstrap.inventory.compose.translations.sources import Content, Source
-from bootstrap.model.translated import DATA, AddedVolume, abbreviate, name_after, name_folder
+from bootstrap.model.translated import DATA, AddedVolume, PrivateCopy, abbreviate, name_after, name_folder
 
 _MAX_OBJECT_NAME = 60  # characters; swarm allows 64, and the agent appends a number
 _TMPFS_DEFAULTS = ("rw", "noexec", "nosuid", "nodev")
@@ -88,6 +88,36 @@ def _mount_tmpfs(service: Service, project: Project, node: Node, target: str, wr
     return _mount(node, "volume", target, source=key, volume={"nocopy": True})
 
 
+def keep_private(service: Service, project: Project) -> Service:
+    """Compose mounts the `file` of a secret or config with its mode, but swarm lets all users read it."""
+    for kind in MAX_SIZES:
+        references = service.references(kind)
+        changed = [_with_access(service, project, kind, reference) for reference in references]
+        service = service if changed == references else with_value(service, kind, changed)
+    return service
+
+
+def _with_access(service: Service, project: Project, kind: str, reference: Node) -> Node:
+    """What the reference says wins."""
+    source = source_of(reference)
+    path = project.objects.paths.get((kind, source.text))
+    access = project.modes.read(path) if path else None
+    if not (access and access.is_private) or reference.get("mode"):
+        return reference
+    access = access.give_to(reference.text_at("uid") or service.text("user"))
+    keys = _describe_access(project, service, f"{kind[:-1]} {source.text}", access)
+    return create_node(reference, {"source": source, **keys, **reference.entries})
+
+
+def _describe_access(project: Project, service: Service, name: str, access: Access) -> dict[str, Any]:
+    """The keys for a reference."""
+    if not access.is_private:
+        return {"mode": access.mode}
+    copy = PrivateCopy(service.name, name, access.mode, str(access.uid), str(access.gid))
+    project.private.append(copy)
+    return {"mode": copy.mode, "uid": copy.uid, "gid": copy.gid}
+
+
 def mount_sources(service: Service, project: Project) -> Service:
     """A file becomes a secret. A folder also gets a tmpfs, which hides the image's own files there."""
     mounts: dict[str, Node | None] = {}
@@ -102,9 +132,11 @@ def mount_sources(service: Service, project: Project) -> Service:
             continue
         mounts[target] = None if "" in source.files else _mount(mount.node, "tmpfs", target, read_only=True)
         for path, content in _list_visible(service, target, source):
-            own = replace(content, access=content.access.give_to(service.text("user")))
-            kind, reference = _add_object(project, mount.node, own)
-            references[kind].append(create_node(mount.node, {**reference, "target": path}))
+            kind, key = _add_object(project, mount.node, content)
+            # A shared folder can have the key of another service.
+            access = content.access.give_to(service.text("user")) if "" in source.files else content.access
+            keys = _describe_access(project, service, content.name, access)
+            references[kind].append(create_node(mount.node, {"source": key, "target": path, **keys}))
     for kind, added in references.items():
         service = with_value(service, kind, [*service.references(kind), *added]) if added else service
     return _with_mounts(service, mounts)
@@ -125,26 +157,23 @@ def _list_visible(service: Service, target: str, source: Source) -> Iterator[tup
     return ((path, content) for path, content in paths if not f"{path}/".startswith(below))
 
 
-def _add_object(project: Project, node: Node, content: Content) -> tuple[str, dict[str, Any]]:
-    """Returns its kind, and a reference to it. The permissions are in its key, so that a change of them is a release."""
-    access = content.access
-    owner = {"uid": str(access.uid), "gid": str(access.gid)} if access.is_private else {}
-    suffix = f".{access.mode:o}.{access.uid}.{access.gid}" if owner else ".exec" * bool(access.mode & 0o111)
+def _add_object(project: Project, node: Node, content: Content) -> tuple[str, str]:
+    """Returns its kind and key. The execute bit is in the key, so that a change of it is a release."""
     kind = "secrets" if len(content.data) <= MAX_SIZES["secrets"] else "configs"
-    key = abbreviate(content.name + suffix, _MAX_OBJECT_NAME - len(project.name) - 1)
+    name = content.name + ".exec" * bool(content.access.mode & 0o111)
+    key = abbreviate(name, _MAX_OBJECT_NAME - len(project.name) - 1)
     # Swarm stores no empty content, but a template can have an empty result.
     settings = create_node(node, {} if content.data else {"template_driver": "golang"})
     project.declarations[kind, key] = project.objects.add(kind, key, content.data or b'{{""}}', settings)
-    if owner:
-        project.private.setdefault(access.uid, []).append(content.name)
-    return kind, {"source": key, "mode": access.mode, **owner}
+    return kind, key
 
 
 def _add_volume(project: Project, mount: Mount, volume: AddedVolume) -> Node:
     """Docker gives an empty volume the owner of the image's folder at each start, unless it has `nocopy`."""
     project.volumes.append(volume)
     project.declare_volume(volume.key, create_node(mount.node, {}))
-    options = {"nocopy": True} if "volume" in mount.options or volume.source in project.writers else None
+    has_user = any(writer.user for writer in project.writers.get(volume.source, ()))
+    options = {"nocopy": True} if "volume" in mount.options or has_user else None
     return _mount(mount.node, "volume", volume.target, source=volume.key, read_only=mount.read_only, volume=options)
 
 

@@ -10,6 +10,7 @@ from bootstrap.inventory.compose.documents import Document
 from bootstrap.inventory.compose.merged import Service, merge
 from bootstrap.inventory.compose.nodes import Node
 from bootstrap.inventory.compose.translations import lifetimes, networks, owners, storage
+from bootstrap.inventory.compose.translations.access import Modes
 from bootstrap.inventory.compose.translations.project import Project
 from bootstrap.inventory.compose.translations.sources import read_sources
 from bootstrap.model.cluster import Migration
@@ -22,6 +23,7 @@ TRANSLATIONS: tuple[Callable[[Service, Project], Service], ...] = (
     networks.add_aliases,  # container_name, links
     storage.mount_memory,  # tmpfs, shm_size
     storage.drop_timezone,  # /etc/timezone
+    storage.keep_private,  # secrets, configs
     storage.mount_sources,  # files and folders of the project
     storage.name_volumes,  # anonymous volumes
     lifetimes.allow_slow_start,  # healthcheck
@@ -37,10 +39,11 @@ def translate(
     `objects` gets the mounted files. `top` is the inventory's folder. `dumped`: see `read_stack`.
     """
     merged = merge([document.root for document in documents])
-    sources = read_sources(documents, merged, top)
+    modes = Modes(Path(documents[-1].root.file.name).resolve())
+    sources = read_sources(documents, merged, top, modes)
     writers = owners.find_writers(merged, sources)
     owners.check_writers(writers, [own.name for own in merged.services if f"{stack}_{own.name}" in dumped])
-    project = Project(stack, merged, objects, sources, networks.read_links(merged), writers)
+    project = Project(stack, merged, objects, modes, sources, networks.read_links(merged), writers)
     parts = {service.name: iter(_translate_service(service, project).parts) for service in merged.services}
     roots = [
         document.with_section("services", {name: next(parts[name]) for name in document.services}).root
@@ -50,7 +53,7 @@ def translate(
         roots[-1] = roots[-1].with_entry(path, declaration)
     kinds = {source.name: source.kind for source in project.sources.values()}
     translated = Translated(
-        tuple(project.closed_ports), kinds, tuple(project.volumes), project.private, tuple(project.once)
+        tuple(project.closed_ports), kinds, tuple(project.volumes), tuple(project.private), tuple(project.once)
     )
     return roots, translated, tuple(owners.list_steps(writers))
 
