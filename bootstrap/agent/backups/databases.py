@@ -67,11 +67,14 @@ PGHOST=$BOOTSTRAP_HOST PGUSER=$(value POSTGRES_USER) PGPASSWORD=$(value POSTGRES
 export PGHOST PGPASSWORD PGCONNECT_TIMEOUT=10 PGAPPNAME=bootstrap-backup PGUSER="${PGUSER:-postgres}"
 await pg_isready
 """
-# An interrupted load can have dropped the database postgres. A parallel build of an index can exceed /dev/shm.
+# An interrupted load can have dropped the database postgres, or left it invalid, which the connection limit -2 marks.
+# A parallel build of an index can exceed /dev/shm.
 _PROBE_POSTGRES = """\
 export PGOPTIONS='-c lc_messages=C -c default_transaction_read_only=off -c max_parallel_maintenance_workers=0'
 sql() { psql -XqAtw -v ON_ERROR_STOP=1 "$@"; }
-sql -d postgres -c '' </dev/null 2>/dev/null || sql -d template1 -c 'CREATE DATABASE postgres' </dev/null
+sql -d postgres -c '' </dev/null 2>/dev/null || printf '%s\\n' \\
+  "SELECT 'DROP DATABASE postgres' FROM pg_database WHERE datname = 'postgres' AND datconnlimit = -2" \\
+  '\\gexec' 'CREATE DATABASE postgres;' | sql -d template1
 used=$(sql -d postgres -c 'SELECT subname FROM pg_subscription
   UNION SELECT slot_name FROM pg_replication_slots WHERE active AND database IS NOT NULL LIMIT 1' </dev/null)
 [ -z "$used" ] || { echo "first drop the subscription or replication slot $used" >&2; exit 1; }

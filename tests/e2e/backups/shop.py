@@ -73,6 +73,11 @@ class Shop(Cluster):
     def sql(self, key, text):
         return self._inside(key, CLIENTS[key], text).strip()
 
+    def read_start(self):
+        """When PostgreSQL has started. An interrupted load can have dropped either of these databases."""
+        ask = CLIENTS["pg"] + ' -c "select pg_postmaster_start_time()"'
+        return self._inside("pg", f"sh -c '{ask} || {ask} -d template1'")
+
     def fill(self, key, *schemas):
         for name in schemas:
             self.sql(key, (SCHEMAS / f"{name}.sql").read_text())

@@ -18,7 +18,6 @@ create table a_first as select 0 as version;
 create table middle (id int check (slow())); insert into middle values (1);
 create table z_last as select 0 as version;
 """
-STARTED = "select pg_postmaster_start_time()"
 VERSIONS = "\\c shop\nselect version from a_first union all select version from z_last"
 
 
@@ -37,7 +36,7 @@ def shop(outside, tmp_path_factory):
 def test_the_old_or_the_new_data_is_complete_or_the_same_command_completes_it(shop, victim, step):
     face, host = shop.face, {"leader": shop.face.leader(), "node": shop.node.hostname}.get(victim)
     shop.sql("pg", "\\c shop\nupdate a_first set version = 1; update z_last set version = 1")
-    started, code = shop.sql("pg", STARTED), None
+    started, code = shop.read_start(), None
     with shop.starting("restore", "pg_db", "--confirm", shop.name, "--lock-timeout", "2m") as command:
         find = f"docker ps -aqf 'name=bootstrap-backup-.*-{step}\\.'"
         if (victim, step) == ("node", "save"):  # or the load could begin before the power is cut
@@ -50,7 +49,7 @@ def test_the_old_or_the_new_data_is_complete_or_the_same_command_completes_it(sh
             face.run("local", "start", str(face.file), host)
     assert code == 1 or victim != "node"
     if code:  # a worker can also miss its heartbeats after its manager has failed; swarm then replaces all its tasks
-        assert eventually("the database", lambda: shop.sql("pg", STARTED), 300) != started
+        assert eventually("the database", shop.read_start, 300) != started
         assert step == "load" or shop.sql("pg", VERSIONS).split() == ["1", "1"]
         assert ("restore_unfinished" in shop.problems()) == (step == "load")
     if code != 0:

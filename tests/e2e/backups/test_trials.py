@@ -113,6 +113,16 @@ def test_a_client_that_is_no_service_is_named_before_anything_is_dropped(shop, k
     assert shop.sql(key, "select count(*) from orders") == "1"
 
 
+@pytest.mark.parametrize(("broken", "other"), [("postgres", "template1"), ("template1", "postgres")])
+def test_a_restore_replaces_a_database_whose_drop_was_interrupted(shop, broken, other):
+    shop.sql("pg", f"\\c {other}\nupdate pg_database set datconnlimit = -2 where datname = '{broken}'")
+    assert shop.read_start()
+
+    shop.restore("pg_db", "--skip-test", "--no-save")
+
+    assert shop.sql("pg", "select count(*) from orders;\n\\c template1\nselect 2").split() == ["1", "2"]
+
+
 def test_the_server_of_a_trial_reaches_nothing_and_never_fills_the_disk(shop, outside):
     """Loading one row writes without an end. The real table got its row before it had the check."""
     shop.sql("pg", """
