@@ -65,6 +65,7 @@ def test_rows_survive_replace_roll_and_termination(cloud, face):
     assert len({one["instance"] for one in (old, new, last, rows.node_of(face))}) == 4
 
 
+@pytest.mark.prerelease
 def test_the_successor_of_a_hanging_machine_waits_for_the_disk(cloud, face):
     with rows.kept(face) as old:
         first = len(cloud.calls())
@@ -87,6 +88,7 @@ def test_the_successor_of_a_hanging_machine_waits_for_the_disk(cloud, face):
     assert rows.node_of(face)["instance"] == of_machine["node"]
 
 
+@pytest.mark.prerelease
 def test_down_keeps_disks_and_snapshots_until_purge(cloud, face):
     ec2 = cloud.client("ec2")
     with rows.kept(face):
@@ -126,6 +128,7 @@ def test_a_new_leader_completes_an_attachment(cloud, face):
     assert not done["principal"].endswith(leader)
 
 
+@pytest.mark.prerelease
 def test_status_says_why_a_disk_cannot_be_attached(cloud, face):
     with rows.kept(face) as old:
         cloud.break_with(Fault("revoked-key"))

@@ -73,7 +73,7 @@ def test_the_running_trial_becomes_a_production_cluster(tmp_path: Path) -> None:
         assert cloud.instances() == []
 
 
-@pytest.mark.slow
+@pytest.mark.prerelease
 @pytest.mark.timeout(3600)
 def test_a_site_with_a_database_goes_from_the_trial_to_production_with_its_rows(tmp_path: Path) -> None:
     with (
