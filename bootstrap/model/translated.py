@@ -35,13 +35,17 @@ class AddedVolume(NamedTuple):
 
 
 class PrivateCopy(NamedTuple):
-    """A file that not all users of a service can read. `name` is its path in the project, or that of its secret."""
+    """A file that not all users of a service can read. `name` is a path such as ./key, or `secret NAME`."""
 
     service: str
     name: str
     mode: int
     uid: str
     gid: str
+
+    @property
+    def is_mounted(self) -> bool:
+        return self.name.startswith(".")
 
 
 class Stage(NamedTuple):

@@ -320,7 +320,8 @@ def _attached(stack: Stack) -> str:
     beside = [text.reveal() for _, text in stack.beside]
     if stack.compose:
         beside = ["compose", *(variable.reveal() for variable in stack.filled)]
-        beside += map(json.dumps, stack.translated.private)
+        # A running stack can have secrets, and gets no release from the change to version 2 of the inventory.
+        beside += (json.dumps(copy) for copy in stack.translated.private if copy.is_mounted)
     return json.dumps([stack.extended, beside, [_object(file) for file in stack.objects]], sort_keys=True)
 
 

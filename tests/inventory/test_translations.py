@@ -158,16 +158,17 @@ def test_the_private_file_of_a_secret_stays_private_unless_its_service_gives_a_m
     top = {kind: {name: {"file": "key"} for name in "abc"}}
     web = {"user": "991", kind: ["a", {"source": "b", "uid": "7"}, {"source": "c", "mode": 0o444}]}
     assert project.read(web, top=top)[kind] == web[kind]
-    public = stack_hash(project.stack)
 
     (project.folder / "key").chmod(0o600)
+    assert project.read(web, top=top, version=1)[kind] == web[kind]
+    running = stack_hash(project.stack)
 
     assert project.read(web, top=top)[kind] == [
         {"source": "a", "mode": 0o400, "uid": "991", "gid": "0"},
         {"source": "b", "mode": 0o400, "uid": "7", "gid": "0"},
         {"source": "c", "mode": 0o444},
     ]
-    assert stack_hash(project.stack) != public
+    assert stack_hash(project.stack) == running
 
 
 @pytest.mark.process

@@ -76,7 +76,7 @@ def _note_mounts(stack: Stack) -> Iterator[Note]:
         yield Note("project_files", None, message, "a change of these files is a release")
     copies = (f"{own.name} in {own.service} ({own.mode:04o}, {own.uid}:{own.gid})" for own in translated.private)
     if private := ", ".join(copies):
-        message = f"stack {stack.name} keeps these files private, with this mode and owner: {private}"
+        message = f"new releases of stack {stack.name} give these private files this mode and owner: {private}"
         fix = "if a service cannot read one, mount that file by itself, and write the service's `user` as a number"
         yield Note("project_files", None, message, fix)
     volumes = (f"{_describe_source(volume)} in volume {stack.name}_{volume.key}" for volume in translated.volumes)
