@@ -82,8 +82,9 @@ def _note_mounts(stack: Stack) -> Iterator[Note]:
     volumes = (f"{_describe_source(volume)} in volume {stack.name}_{volume.key}" for volume in translated.volumes)
     if kept := ", ".join(dict.fromkeys(volumes)):
         fix = "`backup.data` in the inventory saves a volume; if an image does not run as root, write its `user`"
-        has_step = any(migration.name.endswith(OWNER_STEP) for migration in stack.migrations)
-        message = f"stack {stack.name} keeps {kept}" + "; each release begins with a step that sets owners" * has_step
+        message = f"stack {stack.name} keeps {kept}"
+        if any(migration.name.endswith(OWNER_STEP) for migration in stack.migrations):
+            message += "; each release begins with a step that sets owners"
         yield Note("project_data", None, message, fix)
 
 

@@ -188,7 +188,7 @@ def _judge_empty(path: Path, written: Sequence[Mount]) -> str:
         return DATA
     if not written and os.path.lexists(path) and not is_file:
         return EMPTY
-    hint = "create it" + ", or end its path with a slash if it is a folder for data" * bool(written)
+    hint = "create it, or end its path with a slash if it is a folder for data" if written else "create it"
     raise MissingFile("E001", "the file does not exist" if is_file else "it does not exist", hint)
 
 

@@ -160,7 +160,7 @@ def _list_visible(service: Service, target: str, source: Source) -> Iterator[tup
 def _add_object(project: Project, node: Node, content: Content) -> tuple[str, str]:
     """Returns its kind and key. The execute bit is in the key, so that a change of it is a release."""
     kind = "secrets" if len(content.data) <= MAX_SIZES["secrets"] else "configs"
-    name = content.name + ".exec" * bool(content.access.mode & 0o111)
+    name = f"{content.name}.exec" if content.access.mode & 0o111 else content.name
     key = abbreviate(name, _MAX_OBJECT_NAME - len(project.name) - 1)
     # Swarm stores no empty content, but a template can have an empty result.
     settings = create_node(node, {} if content.data else {"template_driver": "golang"})
