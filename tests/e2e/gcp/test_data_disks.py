@@ -114,21 +114,23 @@ def test_rows_survive_a_deleted_machine(face, lab):
 
 def test_a_hanging_machine_has_ended_before_its_successor_gets_the_disk(face, lab):
     with rows.kept(face) as old:
-        image = data_disks.folder(lab.cluster, rows.disk_of(face.status())["id"]) / paths.DISK
+        name = rows.disk_of(face.status())["id"]
+        image = data_disks.folder(lab.cluster, name) / paths.DISK
         power.pause(lab.host(HOST))
         lab.delete(machine(lab), graceful=False)
         seen = []
 
         def has_ended():
             devices = subprocess.run(["losetup", "-j", image], capture_output=True, text=True, check=True).stdout
-            seen.append((len(devices.splitlines()), sum(len(one.get("users", ())) for one in disks(lab))))
+            (users,) = (disk.get("users", ()) for disk in disks(lab) if disk["name"] == name)
+            seen.append((len(devices.splitlines()), len(users)))
             return getattr(lab.host(HOST), "instance", old["instance"]) != old["instance"]
 
         eventually("the successor boots", has_ended, rows.LONG)
         rows.wait_for_successor(face, old)
 
     assert len(seen) > 10, "the machine did not hang"
-    assert max(max(one) for one in seen) == 1
+    assert [max(counts) for counts in zip(*seen, strict=True)] == [1, 1]
 
 
 def test_down_keeps_disks_and_snapshots_until_it_purges(face, lab):
