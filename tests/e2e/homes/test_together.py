@@ -7,7 +7,7 @@ import pytest
 from tests.e2e.backups.test_together import BackedUp
 from tests.e2e.face import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(3600)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.alone, pytest.mark.timeout(3600)]
 
 
 class Housed(BackedUp):
