@@ -53,6 +53,7 @@ class FakeEngine(FakeManager):
 
     def _info(self, **_: Any) -> Any:
         manager = self.home is not None and self.node_id in self.home.raft and self.state == "active"
+        manager = manager and self.node_id not in self.home.stray
         block: dict[str, Any] = {
             "LocalNodeState": self.state,
             "NodeID": "" if self.state in ("error", "locked") else self.node_id,  # as measured

@@ -99,7 +99,7 @@ class FakeManager(Engine):
         if node_id in swarm.raft:
             address = f"{raw['Status']['Addr']}:2377"
             reach = "reachable" if alive or node_id in self.world.panicking else "unreachable"
-            raw["ManagerStatus"] = {"Addr": address, "Reachability": reach}
+            raw["ManagerStatus"] = {"Addr": address, "Reachability": "unreachable" if node_id in swarm.stray else reach}
             if leader == node_id:
                 raw["ManagerStatus"]["Leader"] = True
         return raw
@@ -117,7 +117,7 @@ class FakeManager(Engine):
             raise EngineError("rpc error: code = Unknown desc = update out of sequence")
         if self.refuses_labels and body["Labels"] != node["Spec"]["Labels"]:
             raise EngineError("rpc error: code = InvalidArgument desc = no such label", status=400)
-        if body["Role"] == "worker" and node_id in swarm.raft:
+        if body["Role"] == "worker" and node_id in swarm.raft and node_id not in swarm.stray:
             rest = [one for one in swarm.raft if one != node_id]
             if sum(self.world.alive(swarm, one) for one in rest) < len(rest) // 2 + 1:
                 raise EngineError("can't remove member from the raft: this would result in a loss of quorum")
@@ -133,11 +133,14 @@ class FakeManager(Engine):
         swarm = self._managed()
         if node_id not in swarm.nodes:
             raise EngineError(f"node {node_id} not found", status=404)
-        if node_id in swarm.raft:
+        if node_id in swarm.raft and swarm.nodes[node_id]["Spec"]["Role"] == "manager":
             raise EngineError(f"node {node_id} is a cluster manager and must be demoted to worker before removal")
         if (self.world.alive(swarm, node_id) or node_id in self.world.lingering) and not query.get("force"):
             raise EngineError(f"node {node_id} is not down and can't be removed", status=400)
         del swarm.nodes[node_id]
+        if node_id in swarm.raft:  # swarmkit's evictRemovedNode
+            swarm.raft.remove(node_id)
+            swarm.demoting.discard(node_id)
         self.world.log.append(("rm", node_id))
 
     def _tasks(self, query: dict[str, Any], **_: Any) -> Any:

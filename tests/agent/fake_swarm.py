@@ -38,6 +38,7 @@ class Swarm:
     tasks: list[dict[str, Any]] = field(default_factory=list)
     version: int = 10
     demoting: set[str] = field(default_factory=set)
+    stray: set[str] = field(default_factory=set)  # workers with a seat in raft, which only their removal frees
     unlock_key: str = ""  # of an autolocked swarm
     issuer: str = "ca-1"  # the public key of the CA that issues certificates; during a rotation, that of the next one
     rotating: bool = False
@@ -140,7 +141,7 @@ class World:
         return engine.home is swarm and engine.state == "active" and engine.up and engine.linked
 
     def quorate(self, swarm: Swarm) -> bool:
-        return sum(self.alive(swarm, one) for one in swarm.raft) >= len(swarm.raft) // 2 + 1
+        return sum(self.alive(swarm, one) for one in set(swarm.raft) - swarm.stray) >= len(swarm.raft) // 2 + 1
 
     def leader(self, swarm: Swarm) -> str:
         return next((one for one in swarm.raft if self.alive(swarm, one)), "") if self.quorate(swarm) else ""

@@ -193,6 +193,9 @@ def test_a_demoted_manager_is_a_problem() -> None:
     nodes = [node(MACHINES[0]), demoted, node(MACHINES[2]), node(MACHINES[3])]
     assert codes(status(nodes)) == [("manager_demoted", "prod-managers-b-1")]
 
+    nodes[1] = {**demoted, "reachability": "unreachable"}
+    assert "the leader removes the node" in status(nodes)["problems"][0]["message"]
+
     nodes[1] = {**demoted, "labels": {**demoted["labels"], "bootstrap.hold": "true"}}
     assert "bootstrap undrain FILE prod-managers-b-1" in status(nodes)["problems"][0]["fix"]
 

@@ -224,6 +224,36 @@ def edges(patient: FaultyCluster) -> bool:
     return "edge" in prints(patient.leader(), "docker network ls --format '{{.Name}}'").split()
 
 
+def test_a_worker_with_a_seat_in_raft(patient: FaultyCluster) -> None:
+    """A manager that was demoted while it was off joins raft again if it cannot renew its certificate at first."""
+    follower, leader = patient.follower(), patient.leader()
+    file, certificates = str(patient.face.file), "/var/lib/docker/swarm/certificates"
+    patient.face.run("reconcile", file, "off")
+    patient.harm(follower, lambda _: prints(follower, "systemctl stop docker.socket docker"))
+    node_id = patient.was[follower]
+
+    def wait_for_seat(wanted: str) -> None:
+        inspect = f"docker node inspect -f '{{{{with .ManagerStatus}}}}{{{{.Reachability}}}}{{{{end}}}}' {node_id}"
+        eventually(f"its seat is {wanted or 'gone'}", lambda: prints(leader, inspect) == wanted)
+
+    prints(leader, f"docker node demote {node_id}")
+    wait_for_seat("")
+    time.sleep(12)  # swarm completes a demotion in its next round, after five seconds, and its API does not show that
+    prints(follower, f"rm -rf /var/lib/docker/swarm/raft && mount --bind -o ro {certificates} {certificates}")
+    prints(follower, "systemctl start --no-block docker")
+    wait_for_seat("reachable")
+    prints(follower, f"umount --lazy {certificates}")
+    wait_for_seat("unreachable")
+    patient.face.run("reconcile", file, "on")
+
+    assert patient.joined_again(follower)["role"] == "manager"
+    assert len(by_role(patient.face.healthy(LIMIT), "manager")) == 3
+    prints(follower, "systemctl stop docker.socket docker")  # with a fourth seat, this would lose the quorum
+    prints(leader, "date | docker config create written - && docker config rm written")
+    prints(follower, "systemctl start docker")
+    patient.face.healthy(LIMIT)
+
+
 def test_daemon_json_by_hand(patient: FaultyCluster) -> None:
     """Manual settings in a host's daemon.json are kept."""
     labels = json.loads(on(WEB_1, "cat /etc/docker/daemon.json"))["labels"]

@@ -221,6 +221,9 @@ def _promote(facts: Facts, node: NodeStatus) -> tuple[str, str, Passing | None]:
             facts.command("undrain", node["hostname"]),
             DURING_RUN,
         )
+    if node["reachability"] == "unreachable":  # it still has a seat in raft
+        left = time_left(timer(facts.control or NO_CONTROL, "dead") + UPKEEP_TIME, facts.node_age(node))
+        return facts.by_leader("removes the node, so that it can join again", left)
     return facts.by_leader("promotes it", _upkeep_left(facts, node))
 
 

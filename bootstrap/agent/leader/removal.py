@@ -201,7 +201,7 @@ def demote_and_remove(
         nodes.barrier(context.engine, own_id)
         _demote(context, node, lease, gate)
         reach("reconcile.demoting")
-        if node.id != own_id:
+        if node.id != own_id and not _has_stray_seat(node):
             _wait_demoted(context, node)
         context.record("demote", node=node.hostname, detail=node.id)
         reach("reconcile.demoted")
@@ -209,6 +209,14 @@ def demote_and_remove(
             return
         lease.check()  # without the lease, another manager may have promoted the node again
         _delete(context, node, own_id, force, duty)
+
+
+def _has_stray_seat(node: Node) -> bool:
+    """Whether the node is a worker with a seat in raft. Swarm may free that seat only when the node is deleted.
+
+    A demoted manager that returns without a quorum cannot renew its certificate, and joins raft again with the old one.
+    """
+    return node.role == "worker" and node.reachability == "unreachable"
 
 
 def _demote(context: Context, node: Node, lease: Lease, gate: Gate) -> None:

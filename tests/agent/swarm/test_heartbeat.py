@@ -241,6 +241,17 @@ def test_a_manager_whose_promotion_never_ended_is_removed(formed: Cluster) -> No
     assert len(formed.nodes()) == 4
 
 
+def test_a_worker_with_a_seat_in_raft_is_removed_and_joins_again(formed: Cluster) -> None:
+    swarm, engine = formed.world.swarms[formed.control["swarm_id"]], formed.hosts["i-03"].engine
+    old = engine.node_id
+    swarm.nodes[old]["Spec"]["Role"] = "worker"
+    swarm.stray.add(old)
+    formed.run(150)
+    assert old not in swarm.raft
+    assert engine.node_id in swarm.raft
+    assert len(swarm.raft) == 3
+
+
 def test_status_shows_each_manager_s_report(formed: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     fill(formed, "i-03", monkeypatch)
     formed.run(10)
