@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from bootstrap.cli.root import COMMANDS, root
+from bootstrap.model.cluster import Host
 from bootstrap.providers.base import Fault
 from bootstrap.swarm.view import Silence
 from tests.core.documents import FORMED, MACHINES, MADE, codes, node, status, unhealthy_documents
@@ -193,11 +194,17 @@ def test_a_demoted_manager_is_a_problem() -> None:
     nodes = [node(MACHINES[0]), demoted, node(MACHINES[2]), node(MACHINES[3])]
     assert codes(status(nodes)) == [("manager_demoted", "prod-managers-b-1")]
 
-    nodes[1] = {**demoted, "reachability": "unreachable"}
-    assert "the leader removes the node" in status(nodes)["problems"][0]["message"]
-
     nodes[1] = {**demoted, "labels": {**demoted["labels"], "bootstrap.hold": "true"}}
     assert "bootstrap undrain FILE prod-managers-b-1" in status(nodes)["problems"][0]["fix"]
+
+
+def test_the_leader_frees_the_seat_of_a_worker_except_on_ssh() -> None:
+    nodes = [node(machine) for machine in MACHINES]
+    nodes[1] = node(MACHINES[1], role="worker", reachability="unreachable")
+    on_ssh = replace(MADE, managers=replace(MADE.managers, hosts=(Host("192.0.2.1"),)))
+
+    assert "the leader removes the node" in status(nodes)["problems"][0]["message"]
+    assert status(nodes, spec=on_ssh)["problems"][0]["fix"] == "bootstrap replace FILE prod-managers-b-1"
 
 
 def test_only_older_managers_without_a_health_report_get_a_note() -> None:

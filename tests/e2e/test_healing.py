@@ -17,6 +17,7 @@ from bootstrap.lab.records import HostRecord
 from bootstrap.providers.local.host import switch_on
 from tests.e2e.certificates import EXPIRE, NEW_CA
 from tests.e2e.face import Face, by_role, eventually
+from tests.e2e.seats import give_stray_seat, write_without
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
@@ -225,32 +226,15 @@ def edges(patient: FaultyCluster) -> bool:
 
 
 def test_a_worker_with_a_seat_in_raft(patient: FaultyCluster) -> None:
-    """A manager that was demoted while it was off joins raft again if it cannot renew its certificate at first."""
     follower, leader = patient.follower(), patient.leader()
-    file, certificates = str(patient.face.file), "/var/lib/docker/swarm/certificates"
+    file = str(patient.face.file)
     patient.face.run("reconcile", file, "off")
-    patient.harm(follower, lambda _: prints(follower, "systemctl stop docker.socket docker"))
-    node_id = patient.was[follower]
-
-    def wait_for_seat(wanted: str) -> None:
-        inspect = f"docker node inspect -f '{{{{with .ManagerStatus}}}}{{{{.Reachability}}}}{{{{end}}}}' {node_id}"
-        eventually(f"its seat is {wanted or 'gone'}", lambda: prints(leader, inspect) == wanted)
-
-    prints(leader, f"docker node demote {node_id}")
-    wait_for_seat("")
-    time.sleep(12)  # swarm completes a demotion in its next round, after five seconds, and its API does not show that
-    prints(follower, f"rm -rf /var/lib/docker/swarm/raft && mount --bind -o ro {certificates} {certificates}")
-    prints(follower, "systemctl start --no-block docker")
-    wait_for_seat("reachable")
-    prints(follower, f"umount --lazy {certificates}")
-    wait_for_seat("unreachable")
+    patient.harm(follower, lambda host: give_stray_seat(host, patient.was[follower], record(leader)))
     patient.face.run("reconcile", file, "on")
 
     assert patient.joined_again(follower)["role"] == "manager"
     assert len(by_role(patient.face.healthy(LIMIT), "manager")) == 3
-    prints(follower, "systemctl stop docker.socket docker")  # with a fourth seat, this would lose the quorum
-    prints(leader, "date | docker config create written - && docker config rm written")
-    prints(follower, "systemctl start docker")
+    write_without(record(follower), record(leader))
     patient.face.healthy(LIMIT)
 
 

@@ -117,12 +117,16 @@ def _age_of_absence(facts: Facts, node: NodeStatus) -> float | None:
     return 0.0 if node["state"] == "ready" else facts.node_age(node)
 
 
+def _removal_left(facts: Facts, age: float | None) -> float:
+    """The seconds that the leader still has to remove a node that failed `age` seconds ago."""
+    return time_left(timer(facts.control or NO_CONTROL, "dead") + UPKEEP_TIME, age)
+
+
 def _without_machine(facts: Facts, node: NodeStatus) -> Problem:
     """A node without a machine of this cluster: its machine is gone, or it belongs to another cluster."""
     remove = facts.command("remove", node["id"])
     if LABEL_INSTANCE in node["labels"] or node["state"] == "down":
-        control = facts.control or NO_CONTROL
-        left = time_left(timer(control, "dead") + UPKEEP_TIME, _age_of_absence(facts, node))
+        left = _removal_left(facts, _age_of_absence(facts, node))
         who, fix, passing = facts.by_leader("removes the node automatically", left)
         instance = node["labels"].get(LABEL_INSTANCE)
         back = any(other["instance"] == instance for other in facts.nodes) if instance else False
@@ -209,7 +213,8 @@ def roles(facts: Facts) -> Iterator[Problem]:
         if machine is None or machine.state != "running" or machine.fault is not None or node["state"] != "ready":
             continue
         if machine.role is Role.MANAGER and node["role"] != "manager":
-            who, fix, passing = _promote(facts, node)
+            repair = _free_seat if node["reachability"] == "unreachable" else _promote
+            who, fix, passing = repair(facts, node)
             symptom = "it is a worker in the swarm, but its machine is a manager's"
             yield Problem("manager_demoted", node["hostname"], f"{symptom}; {who}", fix, passing, symptom=symptom)
 
@@ -221,10 +226,14 @@ def _promote(facts: Facts, node: NodeStatus) -> tuple[str, str, Passing | None]:
             facts.command("undrain", node["hostname"]),
             DURING_RUN,
         )
-    if node["reachability"] == "unreachable":  # it still has a seat in raft
-        left = time_left(timer(facts.control or NO_CONTROL, "dead") + UPKEEP_TIME, facts.node_age(node))
-        return facts.by_leader("removes the node, so that it can join again", left)
     return facts.by_leader("promotes it", _upkeep_left(facts, node))
+
+
+def _free_seat(facts: Facts, node: NodeStatus) -> tuple[str, str, Passing | None]:
+    """For a worker that still has a seat in raft. The leader removes no running host of `ssh`, which could not rejoin."""
+    if facts.outline.by_hosts:
+        return "it has to leave the swarm and join again", facts.command("replace", node["hostname"]), DURING_RUN
+    return facts.by_leader("removes the node, so that it can join again", _removal_left(facts, facts.node_age(node)))
 
 
 def _upkeep_left(facts: Facts, node: NodeStatus) -> float:

@@ -98,6 +98,26 @@ def test_three_managers_shrink_to_one(cluster: Cluster) -> None:
     assert [one["instance"] for one in cluster.control["managers"]] == ["i-01"]
 
 
+def test_a_working_manager_is_not_deleted_while_it_has_its_seat(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Swarm itself would delete it as soon as its role is that of a worker."""
+    cluster.store.control["managers_target"] = 1
+    swarm, target = cluster.world.swarms[cluster.control["swarm_id"]], node_id(cluster, "i-02")
+    read = nodes.read
+
+    def read_before_the_demotion_ends(engine: Engine) -> list[nodes.Node]:
+        swarm.demoting.clear()
+        return read(engine)
+
+    monkeypatch.setattr(nodes, "read", read_before_the_demotion_ends)
+    with pytest.raises(AgentError) as caught:
+        removal.remove(cluster.leader.context, target, 60)
+
+    assert caught.value.code == "demote_timeout"
+    assert target in swarm.nodes
+
+
 def test_the_leader_can_be_demoted(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """During the election that follows, its role is unknown."""
     cluster.store.control["managers_target"] = 1

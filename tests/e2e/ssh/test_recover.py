@@ -9,6 +9,7 @@ import pytest
 
 from bootstrap.lab import power
 from tests.e2e.face import Face, by_role, eventually
+from tests.e2e.seats import give_stray_seat, write_without
 from tests.e2e.ssh.bare import ROOT, Bare
 from tests.lab.live import output_of
 
@@ -96,3 +97,23 @@ def test_managers_that_return_against_their_promise_join_the_recovered_swarm(bar
     eventually("all managers are in the recovered swarm", same, LONG)
     face.up()
     assert [node["reachability"] for node in by_role(face.healthy(LONG), "manager")] == ["reachable"] * 3
+
+
+def test_the_advice_for_a_worker_with_a_seat_in_raft_works(bare: Bare, tmp_path: Path) -> None:
+    entries = [bare.entry(name, host_key=bare.host_key(name)) for name in bare.by_name]
+    face = Face(tmp_path / "liars.yml")
+    face.file.write_text(FILE.format(key=bare.key, managers=", ".join(entries[:3]), workers=entries[3]))
+    follower = next(node for node in by_role(face.up(), "manager") if not node["leader"])
+    name, leader = follower["hostname"], bare.by_name[face.leader()]
+    face.run("reconcile", str(face.file), "off")
+    give_stray_seat(bare.by_name[name], follower["id"], leader)
+    face.run("reconcile", str(face.file), "on")
+
+    def find_fixes() -> list[str]:
+        return [problem["fix"] for problem in face.status()["problems"] if problem["code"] == "manager_demoted"]
+
+    assert eventually("status has the problem", find_fixes) == [f"bootstrap replace {face.file} {name}"]
+    face.run("replace", str(face.file), name, "--yes")
+
+    assert [node["reachability"] for node in by_role(face.healthy(LONG), "manager")] == ["reachable"] * 3
+    write_without(bare.by_name[name], leader)
