@@ -15,7 +15,7 @@ import pytest
 
 from bootstrap.lab import command, image
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 ROOT = Path(__file__).parents[2]
 HOME = Path("/home/dev")
@@ -143,7 +143,6 @@ def test_make_setup_installs_everything_once(bare: Bare) -> None:
     assert bare.run("find . ! -user dev") == ""
 
 
-@pytest.mark.prerelease
 @pytest.mark.timeout(TIMEOUT)
 @pytest.mark.parametrize("packages", ["make,git,python3-venv"])
 def test_make_test_passes_without_root_and_further_packages(bare: Bare) -> None:

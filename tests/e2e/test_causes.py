@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.face import Face, eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
 
 INVENTORY = """\
 version: 1

@@ -10,7 +10,7 @@ from tests.e2e import moves, overlay
 from tests.e2e.face import eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.alone, pytest.mark.timeout(900)]
 
 CLUSTER = "planned"
 MACHINES = """\

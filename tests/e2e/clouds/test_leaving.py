@@ -111,7 +111,9 @@ def test_the_only_worker_keeps_its_tasks_until_its_successor_has_joined(pool):
     assert (min(seen["shop"]), min(seen["global"])) == (2, 1)
 
 
-@pytest.mark.parametrize("way", ["spot", "scale_in", "refresh", "roll", "remove"])
+@pytest.mark.parametrize(
+    "way", ["spot", "scale_in", "refresh", pytest.param("roll", marks=pytest.mark.prerelease), "remove"]
+)
 def test_no_task_is_killed(pool, way):
     workers = pool.fill(2, SERVICES)
     with pool.endings(workers) as seen:

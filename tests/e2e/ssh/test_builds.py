@@ -20,7 +20,7 @@ from tests.e2e.ssh.bare import ROOT, Bare, Login
 from tests.e2e.ssh.laptop import prepare_laptop, start_registry
 from tests.lab.live import engine, greets, until
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1500)]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.timeout(1500)]
 
 CLUSTER = "building"
 SITE = "shop.test"
@@ -214,7 +214,6 @@ def test_releases_roll_and_replace_on_ssh_lose_no_request(tmp_path):
         hosts.down()
 
 
-@pytest.mark.prerelease
 def test_new_local_machines_get_the_running_images_and_lose_no_request(tmp_path):
     hosts, shop = Bare(f"{CLUSTER}-laptop", tmp_path, {"laptop": ROOT}), None
     try:
@@ -245,7 +244,6 @@ def test_new_local_machines_get_the_running_images_and_lose_no_request(tmp_path)
             shop.run("down", str(shop.file), "--yes", "--purge")
 
 
-@pytest.mark.prerelease
 def test_an_image_is_pushed_and_deployed_by_digest(tmp_path):
     hosts = Bare(f"{CLUSTER}-pushed", tmp_path, {"m1": ROOT})
     try:
@@ -271,7 +269,6 @@ def test_an_image_is_pushed_and_deployed_by_digest(tmp_path):
         hosts.down()
 
 
-@pytest.mark.prerelease
 def test_a_large_image_passes_sudo_with_a_password(tmp_path):
     hosts = Bare(f"{CLUSTER}-sudo", tmp_path, {"m1": Login("ops", "canary-of-sudo"), "laptop": ROOT})
     try:
