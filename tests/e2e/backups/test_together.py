@@ -11,7 +11,7 @@ from tests.e2e.face import eventually
 from tests.e2e.together import Together
 from tests.year.outside import BLOG
 
-pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.alone]
+pytestmark = [pytest.mark.lab, pytest.mark.prerelease, pytest.mark.alone, pytest.mark.timeout(3600)]
 
 DATA = {"shop_db": {"database": "postgres", "keep": 3}, "logs_data": {"keep": 3}, "shop_rows": {"every": "off"}}
 
