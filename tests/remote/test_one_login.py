@@ -20,7 +20,7 @@ from bootstrap.remote.ssh import SshRunner
 from bootstrap.remote.target import LoginKeys
 from tests.remote.sshd import Sshd, make_key
 
-pytestmark = [pytest.mark.linux, pytest.mark.process]
+pytestmark = pytest.mark.lab
 
 PROGRAM = """\
 import fcntl, os, pickle, sys, termios
