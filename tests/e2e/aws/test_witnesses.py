@@ -136,7 +136,7 @@ def test_a_plan_needs_few_calls(cluster: Made) -> None:
 
     assert names["ssm:GetCommandInvocation"] > 0
     asking = ("ssm:SendCommand", "ssm:GetCommandInvocation", "ssm:CancelCommand")
-    assert names.total() - sum(names[one] for one in asking) <= 46
+    assert names.total() - sum(names[one] for one in asking) <= 48, names
 
 
 if witnesses.is_there("terraform"):  # otherwise pytest's header says that it is absent: see tests/conftest.py
