@@ -14,6 +14,7 @@ from bootstrap.core.operations.builds import build_images
 from bootstrap.core.operations.pushes import push_images
 from bootstrap.core.session import Session, open_session
 from bootstrap.errors import BootstrapError
+from bootstrap.lab import preflight
 from bootstrap.model.resource import Plan
 from bootstrap.providers.aws.provider import AwsProvider
 from tests.providers.gcp.runs import Project
@@ -98,6 +99,8 @@ class Laptop:
 @pytest.fixture
 def laptop(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("BOOTSTRAP_LOCAL_DIR", str(tmp_path / "clusters"))
+    monkeypatch.setattr(preflight, "check_root", lambda: None)
     monkeypatch.chdir(tmp_path)
     (tmp_path / ".env").touch()
     return Laptop(tmp_path)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import io
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
+
+from tests.archives import unpack
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("bootstrap", "templates", "inventories")
@@ -21,6 +21,5 @@ def extract_release(commit: str, folder: Path) -> dict[str, str]:
     if done.returncode != 0:
         why = done.stderr.decode(errors="replace").strip()
         pytest.fail(f"this checkout has no {commit} ({why}): a shallow clone gets it with `git fetch --unshallow`")
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as archive:
-        archive.extractall(folder, filter="data")
+    unpack(done.stdout, folder)
     return {"PYTHONPATH": str(folder), "PYTHONSAFEPATH": "1"}

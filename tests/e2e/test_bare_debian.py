@@ -15,7 +15,7 @@ import pytest
 
 from bootstrap.lab import command, image
 
-pytestmark = [pytest.mark.lab, pytest.mark.prerelease]
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 HOME = Path("/home/dev")

@@ -3,16 +3,15 @@
 Only the application's source changes, never its compose file. The laptop's engine is a further host.
 """
 
-import io
 import random
 import ssl
-import tarfile
 import time
 from contextlib import contextmanager
 
 import pytest
 
 from bootstrap.lab import power
+from tests.archives import unpack
 from tests.e2e import overlay
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.https import rig
@@ -89,8 +88,7 @@ class Shop(Face):
             folder / "cluster.yml", env={**prepare_laptop(folder, laptop), "WORD": ARGUMENT, "TOKEN": TOKEN}
         )
         self.cluster, self.source = cluster, folder / "app"
-        with tarfile.open(fileobj=io.BytesIO(overlay.image_tar(folder))) as tar:
-            tar.extractall(self.source, filter="data")
+        unpack(overlay.image_tar(folder), self.source)
         for name, script in SCRIPTS.items():
             (self.source / name).write_text(f"#!/bin/sh\n{script}\n")
         (self.source / "Dockerfile").write_text(DOCKERFILE)

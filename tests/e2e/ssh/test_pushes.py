@@ -1,16 +1,15 @@
 """Releases through a registry with a password. The laptop's engine is a further host, with each of Docker's image stores."""
 
-import io
 import json
 import os
 import shlex
 import subprocess
 import sys
-import tarfile
 
 import bcrypt
 import pytest
 
+from tests.archives import unpack
 from tests.e2e import overlay
 from tests.e2e.face import Face, eventually
 from tests.e2e.https.rig import inside
@@ -46,8 +45,7 @@ class Shop(Face):
         user = f"bot:{bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)).decode()}"
         start_registry(folder, self.server, self.registry, htpasswd=user)
         (folder / "known_hosts").write_text(hosts.known_hosts())
-        with tarfile.open(fileobj=io.BytesIO(overlay.image_tar(folder))) as tar:
-            tar.extractall(self.source, filter="data")
+        unpack(overlay.image_tar(folder), self.source)
 
     def use_store(self, store):
         daemon = {**self.daemon, "features": {"containerd-snapshotter": store == "containerd"}}
