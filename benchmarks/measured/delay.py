@@ -54,10 +54,10 @@ class Accepted(End):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Connect to the host."""
         super().connection_made(transport)
-        self.transport.pause_reading()
         self.connecting = asyncio.get_running_loop().create_task(self._connect())
 
     async def _connect(self) -> None:
+        self.transport.pause_reading()  # Debian 12's Python ignores this in `connection_made`
         loop, host = asyncio.get_running_loop(), socket.socket()
         host.setblocking(False)
         host.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, MARK)

@@ -35,7 +35,7 @@ def echo():
 def exchange(times):
     """The seconds for connecting and exchanging that many messages, one after another."""
     began = time.monotonic()
-    with socket.create_connection((HOST, 22)) as connection:
+    with socket.create_connection((HOST, 22), timeout=30) as connection:
         for number in range(times):
             connection.sendall(b"%d" % number)
             assert connection.recv(100) == b"%d" % number
