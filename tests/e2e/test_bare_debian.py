@@ -147,3 +147,10 @@ def test_make_setup_installs_everything_once(bare: Bare) -> None:
 @pytest.mark.parametrize("packages", ["make,git,python3-venv"])
 def test_make_test_passes_without_root_and_further_packages(bare: Bare) -> None:
     assert re.search(r"^=+ \d{4,} passed", bare.run("make test"), re.MULTILINE)
+
+
+@pytest.mark.parametrize("packages", ["make,git,python3-venv"])
+def test_the_manual_builds_with_the_python_of_debian(bare: Bare) -> None:
+    bare.run("make docs")
+
+    assert "<title>" in bare.run("cat docs/.site/index.html")
