@@ -72,7 +72,13 @@ class Shop:
             new = [state for task, state in self.tasks(service).items() if task not in before]
             return new if any(state.startswith(("Running", "Rejected", "Failed")) for state in new) else None
 
-        assert [state.split()[0] for state in eventually(f"{image} runs", find_new)] == ["Running"]
+        states = [state.split()[0] for state in eventually(f"{image} runs", find_new)]
+        assert states == ["Running"], self.explain(service)
+
+    def explain(self, service):
+        """The errors of the tasks, and what the worker did before them."""
+        log = "df -h /var/lib/docker; journalctl -u bootstrap-agent -u docker -o short-precise -n 40"
+        return f"{self.manager(f'docker service ps --no-trunc {service}')}\n{self.worker(log)}"
 
     def tasks(self, service):
         listed = self.manager(f"docker service ps --format '{{{{.ID}}}} {{{{.CurrentState}}}}' {service} || true")
