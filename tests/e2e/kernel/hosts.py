@@ -5,9 +5,11 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from ipaddress import IPv4Network
 from pathlib import Path
+
+import pytest
 
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.ipsec import TRY_IPSEC
@@ -25,6 +27,12 @@ IN_LAN = ("nsenter", f"--net={paths.NAMESPACES / paths.lan_namespace(CLUSTER)}")
 BOOT_TIMEOUT = 300  # seconds
 BOOTS = 'for _ in 1 2 3 4 5; do setsid --wait "$@"; done'  # this kernel cannot start itself again for a reboot
 SSH_OPTIONS = ("BatchMode=yes", "ConnectTimeout=20", "ServerAliveInterval=20", "StrictHostKeyChecking=accept-new")
+COMMAND_TIMEOUT = 300  # seconds
+# On SIGUSR1, dockerd writes the stacks of its goroutines into a file.
+DESCRIBE_HANG = """\
+free -m; ps -eLo pid,tid,stat,wchan:20,time,comm; dmesg | tail -n 50; journalctl -u docker -u containerd -n 100
+kill -USR1 "$(cat /run/docker.pid)"; sleep 10; cat /run/docker/goroutine-stacks-*.log
+"""
 
 
 class Hosts:
@@ -36,7 +44,12 @@ class Hosts:
 
     def run(self, name: str, script: str, stdin: bytes = b"") -> str:
         """Return the output of a shell script on a host, which must succeed."""
-        done = subprocess.run([*self._ssh(name), script], input=stdin, capture_output=True, timeout=600, check=False)
+        argv = [*self._ssh(name), script]
+        try:
+            done = subprocess.run(argv, input=stdin, capture_output=True, timeout=COMMAND_TIMEOUT, check=False)
+        except subprocess.TimeoutExpired:
+            report = self._describe_hang(name)
+            pytest.fail(f"{name}: {script}: no end after {COMMAND_TIMEOUT} s; the host's state is in {report}")
         assert done.returncode == 0, f"{name}: {script}: {(done.stdout + done.stderr).decode()}"
         return done.stdout.decode().strip()
 
@@ -51,6 +64,13 @@ class Hosts:
         _start_in_lan(f"{name}-engine", *self._ssh(name), "-N", "-L", f"{socket}:/run/docker.sock")
         eventually("the forwarded socket", socket.exists)
         return Engine(str(socket), 60)
+
+    def _describe_hang(self, name: str) -> Path:
+        """Return a file with the host's processes, logs and the engine's stacks, because the host is deleted soon."""
+        report = self.folder / f"{name}.hang.txt"
+        with report.open("wb") as file, suppress(subprocess.TimeoutExpired):
+            subprocess.run([*self._ssh(name), DESCRIBE_HANG], stdout=file, stderr=file, timeout=120, check=False)
+        return report
 
     def _ssh(self, name: str) -> list[str]:
         options = [f"-o{one}" for one in (*SSH_OPTIONS, f"UserKnownHostsFile={self.folder / 'known_hosts'}")]
