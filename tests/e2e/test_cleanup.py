@@ -32,6 +32,7 @@ managers: {{count: 1}}
 pools:
   app: {{count: 1, disk: {{size: 8GiB}}}}
 """
+MEBIBYTES_PER_PERCENT = 78  # of the worker's disk
 OVERLAY2 = ("debian-13", "false")
 CONTAINERD = ("debian-13", "true")
 NEWEST = ("debian-sid", "true")
@@ -101,7 +102,7 @@ class Shop:
 
     def fill(self, percent):
         self.worker("rm -f /var/lib/docker/filler")
-        self.worker(f"fallocate -l {int((percent - self.percent()) * 78)}M /var/lib/docker/filler")
+        self.worker(f"fallocate -l {int((percent - self.percent()) * MEBIBYTES_PER_PERCENT)}M /var/lib/docker/filler")
 
     def pulls(self):
         return self.manager("cat /srv/registry/pulls").split()
@@ -120,18 +121,22 @@ def shop(request, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("shop", "count", "mebibytes"),
+    ("shop", "count", "mebibytes", "filled"),
     [
-        pytest.param(OVERLAY2, 18, 500, id="short"),
-        pytest.param(NEWEST, 18, 500, marks=pytest.mark.slow, id="short-newest"),
-        pytest.param(OVERLAY2, 100, 200, marks=LONG_RUN, id="overlay2"),
-        pytest.param(NEWEST, 100, 200, marks=LONG_RUN, id="newest"),
+        pytest.param(OVERLAY2, 18, 200, 60, id="short"),
+        pytest.param(NEWEST, 18, 500, 0, marks=pytest.mark.slow, id="short-newest"),
+        pytest.param(OVERLAY2, 100, 200, 0, marks=LONG_RUN, id="overlay2"),
+        pytest.param(NEWEST, 100, 200, 0, marks=LONG_RUN, id="newest"),
     ],
     indirect=["shop"],
 )
-def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, count, mebibytes):
+def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, count, mebibytes, filled):
+    """The images need more than the free space. A file takes `filled` percent, because large images cost much time."""
+    if filled:
+        shop.fill(filled)
     for image in ("shop:1001-10", "shop:1002-10"):
         shop.deploy("rare", image)
+    assert shop.percent() + count * mebibytes / MEBIBYTES_PER_PERCENT > 100
     fullest = 0
     begun = time.monotonic()
 
