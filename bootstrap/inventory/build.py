@@ -195,6 +195,7 @@ def _worker_settings(draft: Draft, pool: PoolBlock) -> dict[str, Any]:
         "data": _build_data(draft, pool.data) if pool.data else None,
         "spot": pool.spot.as_map() if pool.spot and pool.spot.percent else None,
         "autoscale": pool.autoscale.rule() if pool.autoscale else None,
+        "spare": pool.autoscale.kept_room if pool.autoscale else "",
         "warm": pool.warm or 0,
     }
     if pool.max_unavailable:

@@ -17,7 +17,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from bootstrap.agent.protocol.control import MAX_LEAVING, Control, count_share
+from bootstrap.agent.protocol.control import MAX_LEAVING, Control, count_share, count_spare_machines
 from bootstrap.agent.protocol.outline import MANAGERS as MANAGERS  # noqa: PLC0414 - part of the model
 from bootstrap.agent.protocol.outline import Outline, PoolOutline
 from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - likewise
@@ -187,6 +187,7 @@ class Pool:
     machines: tuple[str, ...] = ()  # the cloud's machine types
     spot: Mapping[str, int] | None = None  # {"percent": 0..100, "on_demand_base": n}
     autoscale: Mapping[str, int] | None = None  # {"cpu": percent}, or {"cpu"?, "tasks": True, "idle": seconds}
+    spare: str = ""  # the room that the leader keeps free: a number of machines or a percentage; "" for none
     warm: int = 0  # number of stopped, prepared machines that start first when the pool grows
     public: bool = False
     open: tuple[Mapping[str, Any], ...] = ()  # {"port": int, "protocol": str, "from": [CIDR or group ID, …]}
@@ -214,6 +215,12 @@ class Pool:
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes the pool's size to fit its tasks."""
         return bool((self.autoscale or {}).get("tasks"))
+
+    @property
+    def least_with_spare(self) -> int:
+        """The pool's size if its tasks fill `min` machines, and it keeps its spare room beside them."""
+        spare = count_spare_machines(self.spare, self.size.minimum) if self.spare else 0
+        return min(self.size.minimum + spare, self.size.maximum)
 
     @property
     def outline(self) -> PoolOutline:

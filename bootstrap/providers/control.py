@@ -66,6 +66,7 @@ _POOL_KEYS = {
     "scale.min": InventoryKey("{pool}.min"),
     "scale.max": InventoryKey("{pool}.max"),
     "scale.idle": InventoryKey("{pool}.autoscale.idle", spell_duration),
+    "scale.spare": InventoryKey("{pool}.autoscale.spare"),
     "scale.boot": InventoryKey("{pool}.timeouts.boot", spell_duration),
     "scale.machines": InventoryKey("{pool}.machines"),
 }
@@ -210,6 +211,8 @@ def _pool_settings(pool: Pool, cluster: Cluster) -> dict[str, Any]:
             # This only shows whether new machines have another size than the present ones. `local` has no types.
             "machines": list(pool.machines) or [str(getattr(cluster.settings, "memory", ""))],
         }
+        if pool.spare:
+            settings["scale"]["spare"] = pool.spare
     if cluster.is_repaired(pool):
         settings["repair"] = {"after": cluster.repair, "boot": pool.timeouts.boot}
         if cluster.https and cluster.https.pool == pool.name and not cluster.https.load_balancer:

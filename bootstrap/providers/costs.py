@@ -53,7 +53,7 @@ class Estimate:
         for pool in self.cluster.groups:
             size, kind = boot_disk(pool)
             stopped = reserve_of(pool)  # stopped spare machines have boot disks too
-            self.count(kind, size * (pool.size.minimum + stopped), size * (pool.size.maximum + stopped))
+            self.count(kind, size * (pool.least_with_spare + stopped), size * (pool.size.maximum + stopped))
             if pool.data:
                 self.count(pool.data.type or data_type, pool.data.size * len(pool.disks))
 
@@ -66,8 +66,8 @@ class Estimate:
         return Cost(tuple(items), self.listed.region, self.listed.date)
 
     def _price_machines(self, pool: Pool) -> CostItem:
-        """Price a pool, from `min` machines of the cheapest type to `max` of the dearest. Spot counts as on demand."""
-        count = Span(pool.size.minimum, pool.size.maximum)
+        """Price a pool, from `min` and `spare` of the cheapest type to `max` of the dearest. Spot counts as on demand."""
+        count = Span(pool.least_with_spare, pool.size.maximum)
         label = " or ".join(pool.machines)
         prices: dict[str, Price] = {}
         for machine in pool.machines:

@@ -16,13 +16,14 @@ of the leader.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from .workload import CPU, MEMORY, Need, Room, State, plain_arch
 
 MAX_REASONS = 3  # services in one explanation
 MAX_LATE_MACHINES = 3  # machines of a pool that do not join, until no more are started
+MAX_UNUSED_MACHINES = 3  # nodes without tasks in a pool of several sizes, until it stops trying for a large one
 
 
 class Pool(NamedTuple):
@@ -39,6 +40,8 @@ class Pool(NamedTuple):
     refused: int = 0  # the coming machines that the cloud has failed to start
     starved: bool = False  # the pool does not get its machines: they are refused, overdue, or do not join
     hung: int = 0  # the late machines that had worked before; their failure does not mean that new ones fail
+    largest: dict[str, int] | None = None  # the resources of its largest node; `resources` are those of the smallest
+    placeholders: Mapping[Need, int] = {}  # the tasks for which it keeps room: see headroom.py
 
     @property
     def least(self) -> int:
@@ -73,12 +76,13 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
 
     Tasks are first placed on the present nodes and on the machines that are expected to join. For the rest, the
     suitable pool with the smallest machines grows, and starved pools come last. A pool only grows once the machines
-    that it has requested in vain are full too.
+    that it has requested in vain are full too. Last, each pool grows until its placeholders fit as well.
     """
+    pools = _assume_sizes(state, pools)
     ordered = sorted(pools, key=lambda pool: (pool.starved, _machine_size_key(pool)))
     coming = []
     for pool in ordered:
-        coming += [_simulate_machine(pool, state.everywhere) for _ in range(pool.expected)]
+        coming += [simulate_machine(pool, state.everywhere) for _ in range(pool.expected)]
     packing = Packing([*state.rooms.values(), *coming])
     unexpected = {pool.name: _pack_unexpected(pool, state.everywhere) for pool in pools}
     sizes = {pool.name: pool.least for pool in pools}
@@ -94,7 +98,7 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
             before = sizes[pool.name]
             unplaced = unexpected[pool.name].place(need, unplaced)
             while unplaced and sizes[pool.name] < pool.maximum and not pool.fails:
-                rest = packing.add(_simulate_machine(pool, state.everywhere), need, unplaced)
+                rest = packing.add(simulate_machine(pool, state.everywhere), need, unplaced)
                 if rest == unplaced:  # not even a new machine has room for such a task
                     break
                 unplaced = rest
@@ -103,8 +107,54 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
                 reasons.setdefault(pool.name, []).append(f"service {service} waits for {explain.lacking(need)}")
         if unplaced:
             stuck[service] = explain.obstacle(need)
+    for pool in pools:
+        if pool.placeholders and not pool.fails:
+            rooms = [*packing.rooms, *unexpected[pool.name].rooms]
+            if more := _count_for_placeholders(state, pool, rooms, most=pool.maximum - sizes[pool.name]):
+                sizes[pool.name] += more
+                reasons.setdefault(pool.name, []).append("it has less room than `autoscale.spare` asks for")
     grown = {pool.name: sizes[pool.name] for pool in pools if sizes[pool.name] > pool.size}
     return Growth(grown, {name: _join_reasons(reasons[name]) for name in grown}, stuck)
+
+
+def _assume_sizes(state: State, pools: Sequence[Pool]) -> list[Pool]:
+    """Return the pools, with the largest machines for those in which only these could run a waiting task.
+
+    The cloud chooses the type, so this is an attempt. A pool makes none while earlier ones have left unused nodes.
+    """
+    mixed = [pool for pool in pools if pool.largest and pool.largest != pool.resources]
+    if not mixed:
+        return list(pools)
+    certain = [simulate_machine(pool, state.everywhere) for pool in pools if pool.size < pool.maximum or pool.coming]
+    too_large = [need for need in state.waiting if not any(machine.fits(need, 1) for machine in certain)]
+    assumed = {}
+    for pool in mixed:
+        unused = sum(room.pool == pool.name and node not in state.movable for node, room in state.rooms.items())
+        machine = _simulate_largest(pool, state.everywhere)
+        if unused < MAX_UNUSED_MACHINES and any(machine.fits(need, 1) for need in too_large):
+            assumed[pool.name] = pool._replace(resources=pool.largest)
+    return [assumed.get(pool.name, pool) for pool in pools]
+
+
+def _count_for_placeholders(state: State, pool: Pool, rooms: Iterable[Room], *, most: int) -> int:
+    """Return how many machines beside these `rooms` the pool's placeholders need, up to `most`. Changes no room."""
+    copies = {room: room.copy() for room in rooms if room.pool == pool.name}
+    for node, need in state.doubled:  # otherwise each release would start a machine
+        if state.rooms[node] in copies:
+            copies[state.rooms[node]].take(need, -1)
+    # Machines that have not come count as room: no task waits, and further ones would not come either.
+    failed = [simulate_machine(pool, state.everywhere) for _ in range(pool.late - pool.hung)]
+    packing = Packing([*copies.values(), *failed])
+    added = 0
+    for need, count in pool.placeholders.items():
+        unplaced = packing.place(need, count)
+        while unplaced and added < most:
+            rest = packing.add(simulate_machine(pool, state.everywhere), need, unplaced)
+            if rest == unplaced:
+                break
+            unplaced = rest
+            added += 1
+    return added
 
 
 def _pack_unexpected(pool: Pool, everywhere: Sequence[Need]) -> Packing:
@@ -114,12 +164,12 @@ def _pack_unexpected(pool: Pool, everywhere: Sequence[Need]) -> Packing:
     """
     requested = pool.coming + pool.least - pool.size
     count = requested - pool.expected
-    return Packing([_simulate_machine(pool, everywhere) for _ in range(count)])
+    return Packing([simulate_machine(pool, everywhere) for _ in range(count)])
 
 
 def list_waiting_for(state: State, pool: Pool) -> set[str]:
     """Return the IDs of the services with waiting tasks that a new machine of the pool could run."""
-    machine = _simulate_machine(pool, state.everywhere)
+    machine = _simulate_largest(pool, state.everywhere)
     return {need.service for need in state.waiting if machine.fits(need, 1)}
 
 
@@ -130,14 +180,14 @@ class Packing:
     """
 
     def __init__(self, rooms: list[Room]) -> None:
-        self._rooms = rooms
+        self.rooms = rooms
         self._first: dict[Any, int] = {}  # by need, without its service: the first node that may have room
 
     def place(self, need: Need, count: int) -> int:
         """Place up to `count` tasks. Returns how many found no room."""
         index = self._first.get(need.demands, 0)
-        while count and index < len(self._rooms):
-            room = self._rooms[index]
+        while count and index < len(self.rooms):
+            room = self.rooms[index]
             fitting = room.fits(need, count)
             if fitting:
                 room.take(need, fitting)
@@ -154,16 +204,20 @@ class Packing:
         fitting = room.fits(need, count)
         if fitting:
             room.take(need, fitting)
-            self._rooms.append(room)
+            self.rooms.append(room)
         return count - fitting
 
 
-def _simulate_machine(pool: Pool, everywhere: Iterable[Need]) -> Room:
+def simulate_machine(pool: Pool, everywhere: Iterable[Need]) -> Room:
     """Return the room of a new machine of the pool, on which the tasks of global services already run."""
     new = Room(pool.facts, pool.resources)
     for need in everywhere:
         new.take(need, new.fits(need, 1))
     return new
+
+
+def _simulate_largest(pool: Pool, everywhere: Iterable[Need]) -> Room:
+    return simulate_machine(pool._replace(resources=pool.largest or pool.resources), everywhere)
 
 
 def _machine_size_key(pool: Pool) -> tuple[Any, ...]:
@@ -187,7 +241,8 @@ class _Explanations:
     def __init__(self, rooms: Sequence[Room], pools: Sequence[Pool], everywhere: Sequence[Need]) -> None:
         self._rooms = rooms
         self._pools = pools
-        self._machines = {pool.name: _simulate_machine(pool, everywhere) for pool in pools}
+        self._everywhere = everywhere
+        self._machines = {pool.name: _simulate_largest(pool, everywhere) for pool in pools}
         self._known: dict[Any, str] = {}  # the results of `lacking`, by need without its service
 
     def lacking(self, need: Need) -> str:
@@ -214,6 +269,8 @@ class _Explanations:
         full = next((pool for pool in self._pools if self._machines[pool.name].fits(need, 1)), None)
         if full and full.fails:
             return f"{full.late} machines of pool {full.name} have not joined the swarm, or are down"
+        if full and full.size < full.maximum and not simulate_machine(full, self._everywhere).fits(need, 1):
+            return f"only the larger machines of pool {full.name} can run it, and smaller ones are unused"
         if full:
             return f"pool {full.name} already has its maximum of {full.maximum} machines"
         suitable = [room for room in self._machines.values() if room.suits(need)]

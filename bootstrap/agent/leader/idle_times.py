@@ -1,7 +1,8 @@
 """How long a node must be idle before its machine is removed.
 
 That is the pool's `idle` time, in which the pool must not have grown. If the pool grows again soon after a removal, the
-next removal waits twice as long, up to a day. So a load that comes and goes does not start and stop machines all the time.
+next removal waits twice as long, up to an hour. So a load that comes and goes does not start and stop machines all the time,
+and a restless day does not keep its machines for the night.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from typing import NamedTuple
 
 from bootstrap.agent.context import Context
 
-MAX_IDLE_TIME = 86400.0  # seconds that a node must be idle at most, however often its pool grows again
+MAX_IDLE_TIME = 3600.0  # seconds up to which the time doubles; a longer `idle` holds as it is
 
 
 class _Growth(NamedTuple):

@@ -32,6 +32,7 @@ class NewMachine(NamedTuple):
 
     facts: dict[str, str]
     resources: dict[str, int] | None
+    largest: dict[str, int] | None  # of the pool's largest node, which a new machine may or may not match
 
 
 def record_new_types(context: Context, control: Control, listed: list[Any], own_id: str) -> Control:
@@ -80,8 +81,8 @@ def describe_machine(control: Control, pool: str, listed: list[Any]) -> NewMachi
     types_changed_at = control["types"][pool]["after"] if pool in control["types"] else ""
     listed = [raw for raw in listed if _pool_of(raw) == pool and raw["CreatedAt"] > types_changed_at]
     prediction = control["scaled"].get(pool, {}).get("machine") or {"facts": {}, "resources": None}
+    sizes = [workload.resources_of(raw) for raw in listed]
     if listed:
-        sizes = [workload.resources_of(raw) for raw in listed]
         least = {name: min(size.get(name, 0) for size in sizes) for name in sizes[0]}
         common = set(workload.facts_of(listed[0]).items())
         for raw in listed[1:]:
@@ -90,4 +91,5 @@ def describe_machine(control: Control, pool: str, listed: list[Any]) -> NewMachi
         prediction = {"facts": facts, "resources": least}
     labels = {**control["pools"][pool].get("labels", {}), LABEL_POOL: pool}
     label_facts = {f"node.labels.{key}": value for key, value in labels.items()}
-    return NewMachine(facts={**_CERTAIN, **prediction["facts"], **label_facts}, resources=prediction["resources"])
+    largest = max(sizes, key=lambda size: (size.get(workload.MEMORY, 0), size.get(workload.CPU, 0)), default=None)
+    return NewMachine({**_CERTAIN, **prediction["facts"], **label_facts}, prediction["resources"], largest)

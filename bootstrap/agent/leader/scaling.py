@@ -3,7 +3,7 @@
 The leader's loop (rounds.py) calls `Scaling.run` once in each *round*. A round reads the pools, nodes and tasks, and
 then makes the first of these changes that is due:
 
-1. It grows pools for tasks that wait, and withdraws requests for machines that no task needs any more.
+1. It grows pools for tasks that wait and for their `spare` room, and withdraws requests for machines that no task needs any more.
 2. It terminates nodes that have been idle.
 
 One shortage leads to one decision: each round compares the tasks with the machines that exist or have been requested. A
@@ -18,6 +18,7 @@ stores the changes and their reasons for `bootstrap status`.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache, partial
 from typing import Any
 
 from bootstrap.agent.context import Context
@@ -27,11 +28,12 @@ from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.reports.volumes import read_volumes
 from bootstrap.agent.swarm.nodes import Machines, Node
-from bootstrap.agent.swarm.services import list_services
+from bootstrap.agent.swarm.services import Service, list_services
 
 from . import capacity, duties, workload
 from .capacity import Pool
 from .down_nodes import DownNodes, NodeCounts
+from .headroom import list_placeholders
 from .idle_times import IdleTimes
 from .layout import Layout
 from .machine_types import describe_machine, record_new_types
@@ -42,7 +44,7 @@ from .scaling_round import Round, find_candidates, list_leaving
 from .shortages import Shortages, add_kept_tasks
 from .shrinking import Shrinking
 from .unjoined import MAX_ROUND_GAP, Unjoined
-from .unpinned_data import find_holders
+from .unpinned_data import find_holders, has_last_copy
 from .workload import State
 
 
@@ -99,12 +101,14 @@ class Scaling:
             if settings.get("scale") and name in sizes:
                 joined = self._down_nodes.count(name, counted_nodes, counted, began)
                 pool = self._track_pool(control, name, sizes[name], joined, machines, listed=listed)
-                pools.append(pool._replace(load=loads.get(name, 0)))
+                pools.append(_add_placeholders(pool._replace(load=loads.get(name, 0)), control, state, services))
 
+        @cache
         def read_layout() -> Layout:
             return Layout(listed, tasks, services, read_volumes(self._context), self._context.clock.wall())
 
-        leaving = list_leaving(all_nodes, machines)  # the IDs of the nodes whose machine is being terminated
+        leaving = list_leaving(all_nodes, machines)
+        reports = INBOX.list_recent()
         view = Round(
             began=began,
             tasks_read=tasks_read,
@@ -113,13 +117,12 @@ class Scaling:
             machines=machines,
             candidates=find_candidates(pools, all_nodes, counted),  # the nodes that may be removed
             settled=settled,
-            staying={node.id for node in all_nodes if node.state == "ready"} - leaving,
-            is_emptying=bool(leaving),
+            staying={node.id for node in all_nodes if node.state == "ready"} - leaving.keys(),
+            leaving=leaving,
             read_layout=read_layout,
+            has_last_copy=partial(has_last_copy, tasks, services, reports),
         )
-        state.occupied.update(
-            find_holders(view.candidates.keys() - state.occupied, tasks, services, INBOX.list_recent())
-        )
+        state.occupied.update(find_holders(view.candidates.keys() - state.occupied, tasks, services, reports))
         has_removed = self._adjust(view, state, pools, all_nodes)
         self._last_round = began
         return has_removed
@@ -188,6 +191,7 @@ class Scaling:
             coming=supply.coming,  # the number of requested machines that have not joined, and are not overdue
             facts=machine.facts,  # the properties that placement constraints can name
             resources=machine.resources,
+            largest=machine.largest,
             late=supply.late,  # machines that should have joined long ago, or whose nodes are down
             refused=supply.refused,  # the coming machines that the cloud has failed to start
             starved=supply.starved,  # whether the pool does not get its machines
@@ -239,3 +243,12 @@ class Scaling:
                 pool, size, "it got no machine, and its waiting tasks run in another pool", view.own_id
             )
         return size is not None
+
+
+def _add_placeholders(pool: Pool, control: Control, state: State, services: list[Service]) -> Pool:
+    """Return the pool with the placeholders for its `spare`, if it has that setting."""
+    spare = control["pools"][pool.name]["scale"].get("spare")
+    if not spare:
+        return pool
+    replicated = {service.id for service in services if service.mode == "Replicated" and not service.is_own_job}
+    return pool._replace(placeholders=list_placeholders(state, pool, spare, replicated))

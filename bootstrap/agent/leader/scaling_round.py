@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from bootstrap.agent.guard import refuse_deletion
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.control import Control
-from bootstrap.agent.protocol.names import LABEL_HOLD
+from bootstrap.agent.protocol.names import LABEL_HOLD, LABEL_POOL
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Node
 
@@ -35,8 +35,10 @@ class Round(NamedTuple):
     candidates: dict[str, Candidate]  # by node ID
     settled: bool  # the leader has not changed lately, and swarm and provider agree about most machines
     staying: set[str]  # the IDs of the nodes that are ready, and whose machine is not being terminated
-    is_emptying: bool  # whether a machine is being terminated that still has a node
+    leaving: dict[str, str]  # the pool of each node whose machine is being terminated, by node ID
     read_layout: Callable[[], Layout]  # returns where the tasks run; reads the nodes' reports of their volumes
+    # Returns whether a node would have the last copy of some data if these other nodes were gone.
+    has_last_copy: Callable[[str, Set[str]], bool]
 
 
 def find_candidates(
@@ -56,7 +58,8 @@ def find_candidates(
     return able
 
 
-def list_leaving(all_nodes: Iterable[Node], machines: Mapping[str, Machine]) -> set[str]:
-    """Return the IDs of the nodes that the cloud is about to terminate, and that may still have tasks."""
+def list_leaving(all_nodes: Iterable[Node], machines: Mapping[str, Machine]) -> dict[str, str]:
+    """Return the pool by node ID, for the nodes that the cloud is about to terminate, and that may still have tasks."""
     taken = {key for key, machine in machines.items() if machine.taken_by or machine.state == "terminating"}
-    return {node.id for node in all_nodes if node.instance in taken or (node.leaving and node.state != "down")}
+    leaving = (node for node in all_nodes if node.instance in taken or (node.leaving and node.state != "down"))
+    return {node.id: node.labels.get(LABEL_POOL, "") for node in leaving}

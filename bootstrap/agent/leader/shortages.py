@@ -96,7 +96,7 @@ def _list_elsewhere(state: State, pool: str) -> set[str]:
     """Return the IDs of the services that have tasks outside the pool."""
     services: set[str] = set()
     for node, room in state.rooms.items():
-        if room.facts.get(f"node.labels.{LABEL_POOL}") != pool:
+        if room.pool != pool:
             services.update(need.service for need in state.movable.get(node, ()))
     return services
 

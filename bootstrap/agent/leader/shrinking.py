@@ -8,6 +8,9 @@ A node is *spare* if it has no tasks to reschedule, or if they fit on the other 
 - `state`: the free resources of each node (`rooms`), the tasks that swarm could not place (`waiting`), and the nodes
   with tasks that must not be rescheduled (`occupied`).
 
+The *reach* of a node are the pools to which its tasks can move. Nodes of several pools are emptied at the same time
+only if their pools and reaches do not overlap, so they compete for no room and share no service.
+
 A `key` is the ID of a node. This module only asks the cloud to terminate machines. The cloud then waits until the
 leader has drained and removed their nodes.
 """
@@ -15,7 +18,7 @@ leader has drained and removed their nodes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.data_guard import list_kept_machines
@@ -23,15 +26,16 @@ from bootstrap.agent.protocol.control import MAX_LEAVING, Control, count_share
 
 from . import spare
 from .batches import choose_batch
-from .capacity import Pool
+from .capacity import Pool, list_waiting_for
 from .departure_steps import time_to_drain
 from .idle_times import IdleTimes
 from .resizer import Resizer
 from .scaling_decisions import Decisions
 from .scaling_round import Candidate, Round
-from .workload import State
+from .workload import Need, State
 
 MAX_REMOVALS = 10  # machines without tasks that one round removes from a pool at most
+_REMOVAL_TIME = 3.0  # seconds of a round after which further pools wait for the next one
 _RESCHEDULING_SHARE = 0.75  # the share of `timeouts.drain` within which a batch of nodes should be emptied
 
 
@@ -52,47 +56,66 @@ class Shrinking:
     def run(self, view: Round, state: State, pools: list[Pool]) -> bool:
         """Remove the nodes that are due. Returns whether the cloud has accepted the round's last removal; False if none.
 
-        Nodes without tasks are removed at once. Those with tasks are only removed while no task waits and no other node
-        is being emptied, and in one pool per round. Raises EngineError without a quorum.
+        Nodes without tasks are removed at once. Those with tasks are only removed while no task waits for their pool,
+        and no other node is being emptied within their reach. Raises EngineError without a quorum.
         """
         now = self._context.clock.now()
         surplus = {pool.name: _count_surplus(view.control, pool) for pool in pools}
         # Only nodes that stay offer room for the tasks of others.
         state = state._replace(rooms={key: room for key, room in state.rooms.items() if key in view.staying})
-        task_counts = self._update_spare(view, state, surplus, now)
+        state.occupied.update(_list_irreplaceable(state))
+        placeholders = {need: count for pool in pools for need, count in pool.placeholders.items()}
+        changing = {*view.leaving.values(), *_find_reach(state, view.leaving)}  # pools whose tasks or room are in flux
+        task_counts = self._update_spare(view, state, surplus, placeholders, changing=changing, now=now)
         empty = {key for key, count in task_counts.items() if not count}
-        may_reschedule = not view.is_emptying and not state.waiting
+        gone = set(view.leaving)
         has_removed = False
         for pool in pools:
             due = self._list_due(view, pool, task_counts, now)
-            if not due:
-                continue
             leaving: Sequence[str] = [key for key in due if key in empty]
+            # Tasks that are being rescheduled may yet take the room that makes an empty node look spare.
+            if not due or (pool.name in changing and (pool.placeholders or not leaving)):
+                continue
             if leaving:
                 leaving = leaving[: min(surplus[pool.name], MAX_REMOVALS)]
                 reason_template = "no tasks on {}"
-            elif may_reschedule:
-                leaving = _choose_busy(view, state, pool, due, surplus[pool.name], empty=empty)
-                if not leaving:
-                    continue
-                may_reschedule = False  # in one pool at a time
+            elif not list_waiting_for(state, pool):
+                batch = _choose_batch(view, pool, due, surplus[pool.name])
+                leaving = spare.choose_fitting(state, batch, due[1:], empty, placeholders)
                 reason_template = "the tasks of {} fit elsewhere"
-            else:
+            leaving = _keep_last_copies(view, leaving, gone)
+            reach = _find_reach(state, leaving)
+            if not leaving or not reach.isdisjoint(changing):
                 continue
-            if self._resizer.prepare_removal(view):  # False if machines must not be removed now, as after an election
-                has_removed = self._remove(view, pool, leaving, reason_template)
+            if not self._resizer.prepare_removal(view):  # machines must not be removed now, as after an election
+                break
+            has_removed = self._remove(view, pool, leaving, reason_template)
+            gone.update(leaving)
+            changing |= {pool.name, *reach}
+            if self._context.clock.now() - now > _REMOVAL_TIME:
+                break
         return has_removed
 
-    def _update_spare(self, view: Round, state: State, surplus: Mapping[str, int], now: float) -> Mapping[str, int]:
+    def _update_spare(
+        self,
+        view: Round,
+        state: State,
+        surplus: Mapping[str, int],
+        placeholders: Mapping[Need, int],
+        *,
+        changing: Container[str],
+        now: float,
+    ) -> Mapping[str, int]:
         """Update `_spare_since` and `removable`. Returns the number of tasks to reschedule, by spare node ID."""
         zones = _list_zones(view, surplus)
-        task_counts = spare.find_spare(state, zones, self._spare_since)
+        task_counts = spare.find_spare(state, zones, self._spare_since, placeholders)
         self.removable = set(task_counts)
         still_spare = set(task_counts)
         # While another node is emptied, some tasks count twice, so a spare node can briefly look needed. It keeps its
         # idle time, unless it now has tasks that must stay.
-        if view.is_emptying:
-            still_spare |= self._spare_since.keys() & (zones.keys() - state.occupied)
+        for key in self._spare_since.keys() & (zones.keys() - state.occupied):
+            if view.candidates[key].machine.pool in changing:
+                still_spare.add(key)
         self._spare_since = {key: self._spare_since.get(key, now) for key in still_spare}
         return task_counts
 
@@ -151,17 +174,34 @@ def _sort_for_removal(ids: Iterable[str], pool: Pool, candidates: Mapping[str, C
     return spare.sort_by_zone(newest, zones, Counter(zones.values()))
 
 
-def _choose_busy(view: Round, state: State, pool: Pool, due: list[str], most: int, *, empty: set[str]) -> Sequence[str]:
-    """Return the `due` nodes with tasks that are removed together; [] if their tasks may not fit elsewhere.
+def _list_irreplaceable(state: State) -> list[str]:
+    """Return the nodes with tasks of a service that has waiting tasks. Their replacements would wait too."""
+    waiting = {need.service for need in state.waiting}
+    return [key for key, tasks in state.movable.items() if any(need.service in waiting for need in tasks)]
 
-    At most `most` nodes are chosen, and no more than a tenth of the pool or its `max_unavailable`. The `empty` nodes
-    offer no room for the tasks, because they will be removed too.
+
+def _find_reach(state: State, ids: Iterable[str]) -> set[str]:
+    """Return the pools with a node on which swarm may place a task of these nodes."""
+    needs = {need.conditions: need for key in ids for need in state.movable.get(key, ())}
+    return {room.pool for room in state.rooms.values() if any(map(room.suits, needs.values()))}
+
+
+def _keep_last_copies(view: Round, ids: Iterable[str], gone: set[str]) -> list[str]:
+    """Return those of the nodes that can leave beside the nodes `gone`, without taking the last copy of some data."""
+    leaving: list[str] = []
+    for key in ids:
+        if not view.has_last_copy(key, gone.union(leaving)):
+            leaving.append(key)
+    return leaving
+
+
+def _choose_batch(view: Round, pool: Pool, due: list[str], most: int) -> list[str]:
+    """Return the `due` nodes with tasks that can be emptied together.
+
+    At most `most` nodes are chosen, and no more than a tenth of the pool or its `max_unavailable`.
     """
     pool_limit = view.control["unavailable"].get(pool.name, MAX_LEAVING)
     most = min(most, count_share(MAX_LEAVING, pool.size), count_share(pool_limit, pool.size))
-    batch = due[:1]
-    if most > 1:
-        batch = choose_batch(
-            view.read_layout(), due, most, _RESCHEDULING_SHARE * time_to_drain(view.control, pool.name)
-        )
-    return spare.choose_fitting(state, batch, due[1:], empty)
+    if most <= 1:
+        return due[:1]
+    return choose_batch(view.read_layout(), due, most, _RESCHEDULING_SHARE * time_to_drain(view.control, pool.name))

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from bootstrap.agent.engine.api import Engine
 from bootstrap.agent.protocol.constraints import holds, read_facts
+from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
 from bootstrap.agent.stacks.transitions import SPREAD, read_transition
@@ -64,6 +65,11 @@ class Need(NamedTuple):
         return self[1:]
 
     @property
+    def conditions(self) -> tuple[Any, ...]:
+        """The fields that are compared with a node's facts."""
+        return self.constraints, self.platforms, self.plugins
+
+    @property
     def kind(self) -> tuple[Any, ...]:
         """A value that is equal for tasks that fit on the same nodes.
 
@@ -87,6 +93,18 @@ class Room:
         self.tasks = 0
         self._suits: dict[Any, bool] = {}  # caches the results of `suits`
 
+    @property
+    def pool(self) -> str:
+        return self.facts.get(f"node.labels.{LABEL_POOL}", "")
+
+    def copy(self) -> Room:
+        """Return an equal room, in which tasks can be placed without changing this one."""
+        room = Room(self.facts, self.free if self.known else None)
+        room.ports = self.ports.copy()
+        room.counts = self.counts.copy()
+        room.tasks = self.tasks
+        return room
+
     def fits(self, need: Need, most: int) -> int:
         """Return how many more tasks fit, at most `most`."""
         if self.known:
@@ -103,7 +121,7 @@ class Room:
         """Return whether constraints, platforms and plugins allow the node."""
         if not need.constraints and not need.platforms and not need.plugins:
             return True
-        key = need.constraints, need.platforms, need.plugins
+        key = need.conditions
         if key not in self._suits:
             self._suits[key] = (
                 _is_supported(need.platforms, self.facts)
@@ -157,6 +175,8 @@ class State(NamedTuple):
     everywhere: list[Need]  # of the global services
     names: dict[str, str]  # of the services, by ID
     blocked: dict[str, str]  # by name: services whose tasks wait for something that no new machine has, with the reason
+    # (node, need) for each further task of one replica. A `start-first` update needs this room only for a moment.
+    doubled: Sequence[tuple[str, Need]] = ()
 
 
 def read_active(engine: Engine) -> list[Task]:
@@ -179,11 +199,19 @@ def read_state(nodes: Iterable[Any], tasks: Iterable[Task], services: Iterable[S
         if is_stopped(service.spec) and keeps_data(service.template):
             need = read_service_need(service._replace(spec=without_stop(service.spec)))
             state.occupied.update(node for node, room in rooms.items() if room.suits(need))
+    replicas: set[tuple[str, int]] = set()
+    doubled = []
     for task in tasks:
-        if not task.has_ended:  # the ended tasks of jobs stay listed
-            key = task.service_id
-            _add_task(state, task, _read_need(key, task.template, ports.get(key, ())), services_by_id.get(key))
-    return state
+        if task.has_ended:  # the ended tasks of jobs stay listed
+            continue
+        key = task.service_id
+        need = _read_need(key, task.template, ports.get(key, ()))
+        _add_task(state, task, need, services_by_id.get(key))
+        if task.slot and task.node_id in rooms:
+            if (key, task.slot) in replicas:
+                doubled.append((task.node_id, need))
+            replicas.add((key, task.slot))
+    return state._replace(doubled=doubled)
 
 
 def _add_task(state: State, task: Task, need: Need, service: Service | None) -> None:

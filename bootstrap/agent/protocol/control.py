@@ -18,6 +18,7 @@ A *seat* is a machine's permission to join as a manager. A *lease* lets one proc
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, cast
 
@@ -212,6 +213,7 @@ class ScalingRule(TypedDict):
     idle: int  # seconds for which a node must be unneeded before it is removed
     boot: int  # seconds in which a new machine must join
     machines: list[str]  # the types of new machines; if they change, so does MachineTypes
+    spare: NotRequired[str]  # the room that stays free: see `count_spare_machines`
 
 
 # The leader's last change of a pool's size:
@@ -458,6 +460,17 @@ def timer(control: Control, name: Timer) -> float:
 
 
 NO_CONTROL: Final = parse_control(None)
+
+
+def count_spare_machines(spare: str, filled: float) -> int:
+    """Return for how many machines' worth of tasks a pool keeps room, if its tasks fill `filled` machines.
+
+    `spare` is a number, or a percentage of the whole pool below 100, which is rounded up to at least one machine.
+    """
+    if not spare.endswith("%"):
+        return int(spare)
+    percent = int(spare[:-1])
+    return max(1, math.ceil(filled * percent / (100 - percent)))
 
 
 def count_share(share: str, size: int) -> int:

@@ -55,6 +55,8 @@ def scaling_rules(cluster: Cluster, control: Control | None) -> Iterator[Note]:
             sizes = f"pool {pool.name} has {rule['min']} to {rule['max']} machines"
             idle = spell_duration(rule["idle"])
             message = f"{sizes}: more while tasks wait for room, fewer if some are not needed for {idle}"
+            if pool.spare:
+                message += f"; it keeps spare room ({pool.spare}), so expect at least {pool.least_with_spare}"
             yield Note("autoscale", None, message, f"`bootstrap events {cluster.file}` lists each change")
 
 

@@ -129,6 +129,8 @@ def _check_autoscale(loc: Loc, pool: PoolBlock, rule: AutoscaleBlock) -> Iterato
         yield Flaw("E020", loc, "'cpu' or 'tasks' is missing", "write {cpu: 60}, {tasks: true}, or both")
     elif rule.idle is not None and not rule.tasks:
         yield Flaw("W021", (*loc, "idle"), "'idle' has no effect without 'tasks'", "add tasks: true, or remove it")
+    if rule.spare is not None and not rule.tasks:
+        yield Flaw("E020", (*loc, "spare"), "'spare' requires 'tasks'", "add tasks: true, or remove it")
 
 
 def _check_limits(loc: Loc, pool: PoolBlock, least: int, most: int) -> Iterator[Flaw]:

@@ -264,6 +264,25 @@ class SpotBlock(Block):
         return {"percent": int(number)}
 
 
+class ShortForms:
+    """A rule that only adds other forms of a value to the JSON schema."""
+
+    def __init__(self, *forms: dict[str, Any]) -> None:
+        self.forms = forms
+
+    def __call__(self, value: Any) -> Any:
+        return value
+
+
+_SPARE = "use a number of machines such as 1, or a percentage up to 90%"
+Spare = Annotated[
+    str,
+    TextOrNumber("number or percentage", _SPARE),
+    TextPattern("E022", "0|[1-9][0-9]{0,3}|([1-8]?[0-9]|90)%", "number of machines", _SPARE),
+    ShortForms({"type": "integer", "minimum": 0, "maximum": 9999}),
+]
+
+
 class AutoscaleBlock(Block):
     """When the size of the pool changes automatically, between min and max."""
 
@@ -279,6 +298,16 @@ class AutoscaleBlock(Block):
     idle: UpkeepTime | None = field(
         default=None, description="Time after which `tasks` removes a machine that is not needed. Default: 10m."
     )
+    spare: Spare | None = field(
+        default=None,
+        description="Room that `tasks` keeps free for a peak: a number of machines, or a percentage of the pool. New "
+        "machines then pull the pool's images in advance. Default: 0.",
+    )
+
+    @property
+    def kept_room(self) -> str:
+        """`spare`, or "" if the pool keeps no room."""
+        return self.spare if self.tasks and self.spare and self.spare not in ("0", "0%") else ""
 
     def rule(self) -> dict[str, int]:
         """Return the settings without those that are missing."""
@@ -327,16 +356,6 @@ class DataBlock(Block):
         if value is True:
             return {}
         return value if isinstance(value, dict) else {"size": value}
-
-
-class ShortForms:
-    """A rule that only adds other forms of a value to the JSON schema."""
-
-    def __init__(self, *forms: dict[str, Any]) -> None:
-        self.forms = forms
-
-    def __call__(self, value: Any) -> Any:
-        return value
 
 
 _SHORT_SPOT = ShortForms({"type": "boolean"}, {"type": "string", "pattern": "^[0-9]{1,3}%$"})

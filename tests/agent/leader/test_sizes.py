@@ -94,10 +94,10 @@ def test_machines_that_have_worked_for_a_while_count_as_hung(tmp_path, monkeypat
 
 
 @pytest.mark.long
-def test_no_busy_node_leaves_while_a_task_waits(tmp_path, monkeypatch):
+def test_no_busy_node_leaves_while_a_task_waits_for_a_machine_of_its_pool(tmp_path, monkeypatch):
     large = Large(tmp_path, monkeypatch, 20, scale={"min": 2, "max": 20})
     large.deploy(1, 20, 250)
-    large.swarm.services.append({"ID": "huge", "Version": {"Index": 1}, "Spec": spec("huge", 1, memory=2048)})
+    large.swarm.services.append({"ID": "huge", "Version": {"Index": 1}, "Spec": spec("huge", 1, memory=1000)})
     large._changed("service")
 
     large.run(900)
