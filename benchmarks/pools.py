@@ -38,6 +38,7 @@ def compare_machine_hours(spare: int, days: int) -> str:
     used = 0.0
     least = 0.0
     with simulate({"web": {"size": 2 + spare}}, spare) as cluster:
+        cluster.slow_down()
         cluster.add_service("web", 4, TASK_MEMORY, parallelism=4)
         for replicas in list_daily_load(days):
             began = cluster.now

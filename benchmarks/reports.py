@@ -98,7 +98,12 @@ def measure_manager(count: int, seconds: float) -> dict[str, float]:
     with tempfile.TemporaryDirectory() as name:
         nodes = [enrol(authority, Path(name), f"w{number}", "worker") for number in range(count)]
         listener = Listener(
-            "127.0.0.1", authority.swarm, enrol(authority, Path(name), "m1", "manager"), inbox, bytes, port=0
+            "127.0.0.1",
+            authority.swarm,
+            enrol(authority, Path(name), "m1", "manager"),
+            inbox,
+            lambda line, _: line,
+            port=0,
         )
     senders = multiprocessing.get_context("fork").Process(
         target=send, args=(nodes, listener.port, int(seconds / REPORT_INTERVAL) + 5), daemon=True

@@ -1,6 +1,7 @@
 """Clean up this node's disk when it fills up, and find out what fills it if that is not enough.
 
-It runs beside the main loop, because a registry or a large volume can keep the engine busy for minutes.
+It runs beside the main loop, because a registry or a large volume can keep the engine busy for minutes. A new
+worker's pulls in advance run here too, since they must stop before a cleanup is needed.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from .cleanup.cleaner import Cleaner
 from .context import Context
 from .engine.api import SOCKET, Engine
 from .files import read_json
+from .prefetch.puller import Puller
 from .protocol.config import CLEANUP, DEFAULT_CLEANUP, CleanupLimits
 from .protocol.machine import DiskPart
 from .reports.questions import Inquirer
@@ -35,12 +37,14 @@ def prepare(context: Context, contents: list[DiskPart]) -> Callable[[], float]:
     Each tick replaces the items of `contents` with what fills the disk, for this node's reports to the managers.
     """
     housekeeper = Housekeeper(context)
+    puller = Puller(housekeeper.context, housekeeper.has_room)
 
     def tick() -> float:
         try:
             housekeeper.tick()
         finally:
             contents[:] = housekeeper.contents
+        puller.tick()
         return _TICK_INTERVAL
 
     return tick
@@ -50,8 +54,8 @@ class Housekeeper:
     """Cleans up and measures the disk. While the disk has room and no task changes, a tick makes no engine call."""
 
     def __init__(self, context: Context) -> None:
-        self._context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
-        self._cleaner = Cleaner(self._context, Inquirer(self._context).find_used)
+        self.context = context._replace(engine=Engine(context.config.get("socket", SOCKET), _CALL_TIMEOUT))
+        self._cleaner = Cleaner(self.context, Inquirer(self.context).find_used)
         self._stamp = 0  # changes with the tasks of this node
         self._is_unfinished = False  # the last cleanup continues in the next tick
         self._clean_due = 0.0
@@ -66,7 +70,7 @@ class Housekeeper:
         A cleanup frees space down to the limit `until`, and can take several ticks. Both limits are percentages.
         """
         try:
-            stamp = read_task_stamp(self._context)
+            stamp = read_task_stamp(self.context)
         except FileNotFoundError:  # this node is in no swarm
             return
         if stamp != self._stamp:
@@ -85,26 +89,30 @@ class Housekeeper:
         elif not (limits["enabled"] and self._is_unfinished):
             self._measure()
 
+    def has_room(self) -> bool:
+        """Return whether the disks are emptier than a cleanup would leave them."""
+        return self._percent() < self._read_limits()["until"]
+
     def _read_limits(self) -> CleanupLimits:
         """Return the limits from agent.json. It is read each time, because `up` changes it while the agent runs.
 
         Without limits in that file, the defaults apply. But `up` updates the agent before the file. So on a node that
         has just got its first agent with a cleanup, the cleanup stays off for _UPGRADE_DELAY.
         """
-        configured = (read_json(self._context.paths.config).get("daemon") or {}).get(CLEANUP)
+        configured = (read_json(self.context.paths.config).get("daemon") or {}).get(CLEANUP)
         if configured:
             return {**DEFAULT_CLEANUP, **cast("CleanupLimits", configured)}
         upgraded_at = self._cleaner.upgraded_at
-        is_newly_upgraded = upgraded_at is not None and 0 <= self._context.clock.wall() - upgraded_at < _UPGRADE_DELAY
+        is_newly_upgraded = upgraded_at is not None and 0 <= self.context.clock.wall() - upgraded_at < _UPGRADE_DELAY
         return {**DEFAULT_CLEANUP, "enabled": not is_newly_upgraded}
 
     def _percent(self) -> float:
         """Return how full the fullest of the engine's disks is."""
-        return max(map(disks.percent_used, disks.list_folders(self._context)))
+        return max(map(disks.percent_used, disks.list_folders(self.context)))
 
     def _clean(self, until: int) -> None:
         """Free space until the disk is `until` percent full, if an attempt is due."""
-        now = self._context.clock.now
+        now = self.context.clock.now
         if self._is_unfinished or now() >= self._clean_due:
             # Set these first, so that a cleanup that raises an error is not retried in the next tick.
             self._is_unfinished = False
@@ -118,16 +126,16 @@ class Housekeeper:
         """
         from .cleanup import contents  # most disks never need it
 
-        now = self._context.clock.now()
+        now = self.context.clock.now()
         percent = self._percent()
         has_changed = abs(percent - self._measured_percent) >= _MEASURE_CHANGE
         if now < self._measure_due or not (has_changed or now - self._measured_at >= _MEASURE_INTERVAL):
             return
         self.contents = self.contents or [{"kind": "unknown", "bytes": 0, "largest": ""}]  # in case it fails
         try:
-            self.contents = contents.measure(self._context)
+            self.contents = contents.measure(self.context)
             self._measured_at = now
             self._measured_percent = percent
         finally:
-            duration = self._context.clock.now() - now
+            duration = self.context.clock.now() - now
             self._measure_due = now + max(_MIN_MEASURE_INTERVAL, _MEASURE_REST * duration)

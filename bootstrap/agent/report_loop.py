@@ -25,6 +25,7 @@ from .loops import list_stalled
 from .member import data_disk, failures
 from .port_filter import host as port_filter
 from .port_filter import sharing
+from .prefetch import offers
 from .protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, DiskPart, MachineReport
 from .protocol.text import format_stamp
 from .reports.copies import date_volumes
@@ -81,6 +82,7 @@ class Reporter:
         # Workers ask a manager which services and images are still in use.
         self._names = Responder(lambda: list_used_names(context), context.clock.now)
         self._peers = sharing.PeerResponder(context)
+        self._offers = offers.Offers(context)
         self._listener: Listener | None = None
         self._node = ""  # the node ID of the last report
         self._written: dict[str, str] = {}  # as last reported
@@ -138,7 +140,9 @@ class Reporter:
         if manager and manager.address and manager.swarm_id and self._listener is None:
             self._listener = Listener(manager.address, manager.swarm_id, self._credentials, INBOX, self._answer)
 
-    def _answer(self, question: bytes) -> bytes:
+    def _answer(self, question: bytes, node_id: str) -> bytes:
+        if question == offers.QUESTION:
+            return self._offers.answer(node_id)
         return self._peers.answer() if question == sharing.QUESTION else self._names.answer(question)
 
     def _measure(self) -> MachineReport:

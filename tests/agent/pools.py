@@ -6,6 +6,8 @@ import random
 from collections import Counter
 from itertools import cycle
 
+from bootstrap.agent import reconcile
+from bootstrap.agent.leader import changes
 from bootstrap.agent.protocol.text import format_stamp
 from tests.agent.fake_tasks import is_wanted, spec, state
 from tests.agent.large import Large
@@ -18,6 +20,7 @@ class Pools(Large):
 
     def __init__(self, root, patch, pools):
         self._given = pools
+        self._patch = patch
         self._memory = {name: cycle(pool.get("memory", [1024])) for name, pool in pools.items()}
         super().__init__(root, patch, 0)
 
@@ -48,6 +51,14 @@ class Pools(Large):
         super()._join(key)
         machine = self.machines[key]
         self.swarm.nodes[machine["engine"].node_id]["Description"]["Resources"]["MemoryBytes"] = machine["memory"] << 20
+
+    def slow_down(self):
+        """Let the leader rest for 50 s between its rounds unless something changes, so that days pass in a sixth of the time."""
+        self._patch.setattr(reconcile, "_TICK_INTERVAL", 50.0)
+        self._patch.setattr(changes, "_REQUEST_SECONDS", 50.0)
+        self.change_control(timers={**self.control["timers"], "stable": 600})
+        self.run(150)  # the new timer makes the leader count as newly elected
+        self.reset()
 
     def forget_ended(self):
         """Drop the records so far, and ended machines and tasks, as the cloud and swarm do. Long runs need that."""

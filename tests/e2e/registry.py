@@ -1,7 +1,8 @@
 """A registry that runs on a host and makes up its images: `REPOSITORY:N-MIB` is busybox and N's own layer of that size.
 
 `python3 registry.py FOLDER` needs FOLDER/base.tar. It listens on port 5000, and with a login on 5001. The repository `multi`
-has two platforms. A file FOLDER/gone-N deletes version N. FOLDER/pulls gets a line for each download of a version's layer.
+has two platforms. A file FOLDER/gone-N deletes version N, and FOLDER/limited-N answers 429 for it.
+FOLDER/pulls gets a line for each download of a version's layer.
 """
 
 import base64
@@ -76,6 +77,8 @@ class Registry(http.server.BaseHTTPRequestHandler):
         if digest not in known or (folder / f"gone-{known[digest][0]}").exists():
             return self.refuse(404, "MANIFEST_UNKNOWN")
         version, kind, size, chunks = known[digest]
+        if (folder / f"limited-{version}").exists():
+            return self.refuse(429, "TOOMANYREQUESTS")
         if version and "layer" in kind and self.command == "GET":
             with (folder / "pulls").open("a") as pulls:
                 print(version, file=pulls)

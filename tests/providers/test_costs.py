@@ -126,6 +126,16 @@ def test_the_cost_ranges_from_the_cheapest_type_at_min_to_the_dearest_at_max(pla
 
 
 @pytest.mark.parametrize(("provider", "machine"), [("aws", "t3.small"), ("gcp", "e2-small")])
+@pytest.mark.parametrize(("spare", "least"), [("20%", 5), (9, 8)])
+def test_spare_machines_cost_as_much_as_a_larger_min(plan, provider, machine, spare, least):
+    pool = {"max": 8, "machine": machine, "public": True}
+
+    kept = plan(provider, pools={"web": {**pool, "min": 4, "autoscale": {"tasks": True, "spare": spare}}})
+
+    assert totals(kept) == totals(plan(provider, pools={"web": {**pool, "min": least}}))
+
+
+@pytest.mark.parametrize(("provider", "machine"), [("aws", "t3.small"), ("gcp", "e2-small")])
 def test_different_currencies_are_not_added(plan, provider, machine):
     listed = totals(plan(provider))["USD"]["min"]
 

@@ -91,7 +91,7 @@ class Cleaner:
         seen_ids = {container.id for container in self._containers}
         containers = [history.parse_container(raw) for raw in engine.request("GET", "/containers/json", all="1")]
         new_tasks = (container for container in containers if container.service and container.id not in seen_ids)
-        pulled = self._take_pulled()
+        pulled = [*self._take_pulled(PULLED), *self._take_pulled(history.PULLED_AHEAD)]
         if thorough or pulled or not self._images or any(self._is_unknown(container) for container in new_tasks):
             listed = sorted(engine.request("GET", "/images/json"), key=lambda raw: raw.get("Created") or 0)
             self._images = {raw["Id"]: history.parse_image(raw) for raw in listed}
@@ -108,15 +108,15 @@ class Cleaner:
                 replace_file(self._path, json.dumps(self._history))
                 self._saved = self._history
 
-    def _take_pulled(self) -> list[Container]:
-        """Return an ended task for each image that a plan has pulled, so that it can be removed like that of a task."""
+    def _take_pulled(self, folder: str) -> list[Container]:
+        """Return an ended task for each image that this folder notes, so that it can be removed like that of a task."""
         pulled = []
-        with contextlib.suppress(OSError), os.scandir(os.path.join(self._context.paths.state, PULLED)) as notes:
+        with contextlib.suppress(OSError), os.scandir(os.path.join(self._context.paths.state, folder)) as notes:
             for note in notes:
                 if not note.name.startswith("sha256:") or "." in note.name:
                     continue
                 reference = read_file(note.path)
-                pulled.append(Container("", note.name, reference, PULLED, self._context.clock.wall(), ended=True))
+                pulled.append(Container("", note.name, reference, folder, self._context.clock.wall(), ended=True))
                 os.remove(note.path)
         return pulled
 

@@ -12,6 +12,9 @@ from typing import Any, NamedTuple, TypedDict
 from bootstrap.agent.protocol.names import SERVICE_LABEL, TASK_LABEL
 
 ENDED = ("exited", "dead")  # a container that is only `created` may belong to a task that waits for its turn
+# A folder in the agent's state: by image ID, the name by which a new worker has pulled it in advance. In a `Use`, this
+# stands in for a service until a task uses the image.
+PULLED_AHEAD = "pulled.ahead"
 _MAX_SERVICES = 50  # of one image: jobs can have a new name for each run
 
 
@@ -106,6 +109,8 @@ def _add_task(use: Use | None, task: Container, image: Image) -> Use:
     if not digest and f"{repository}:{tag}" in image.tags:
         tags.add(f"{repository}:{tag}")
     services = {**use["services"], task.service: max(task.created, use["services"].get(task.service, 0))}
+    if len(services) > 1:
+        services.pop(PULLED_AHEAD, None)
     oldest_first = sorted(services.items(), key=lambda entry: entry[1])
     until = use["until"]
     if until:

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from bootstrap.agent.protocol.names import is_copied
 
-from .history import Container, History, Image, Use, split_reference
+from .history import PULLED_AHEAD, Container, History, Image, Use, split_reference
 
 # The kinds of removals. A copy is an image that `up` has copied to the node; its ID is its tag. See copies.py.
 CONTAINER = "container"
@@ -71,8 +71,9 @@ def list_removals(
     """
     removals = [Removal(OLD, time, CONTAINER, container) for container, time in ended.items()]
     needed_images = {container.image for container in containers if container.id not in ended}
+    ahead = {image for image, use in history.items() if PULLED_AHEAD in use["services"]}  # no task here has used them
     if used:
-        needed_images |= {image.id for image in images.values() if used & {*image.tags, *image.digests}}
+        needed_images |= {image.id for image in images.values() if used & {*image.tags, *image.digests}} - ahead
     present_services = {container.service for container in containers} if used is None else used
     ranks = dict(sorted(_rank_versions(history, present_services)))  # a shared image gets its highest rank
     for image, use in history.items():
@@ -107,7 +108,8 @@ def _rank_versions(history: History, present: Collection[str]) -> Iterator[tuple
     versions: dict[str, list[tuple[float, str]]] = {}
     for image, use in history.items():
         for service, created in use["services"].items():
-            versions.setdefault(service, []).append((created, image))
+            if service != PULLED_AHEAD:
+                versions.setdefault(service, []).append((created, image))
     for service, images in versions.items():
         for _, image in sorted(images)[-2:]:
             yield image, PREVIOUS if service in present else OF_ABSENT_SERVICE

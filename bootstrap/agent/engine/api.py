@@ -141,11 +141,13 @@ class Engine:
             self._version = _negotiated(headers.get("api-version", ""))
         return f"/v{self._version}{path}"
 
-    def _send(self, method: str, url: str, body: Any, login: str = "") -> tuple[bytes, dict[str, str]]:
+    def _send(
+        self, method: str, url: str, body: Any, login: str = "", check: unix_http.Check | None = None
+    ) -> tuple[bytes, dict[str, str]]:
         """Send a request, and return the body and the headers of its answer."""
         content = None if body is None else json.dumps(body)
         try:
-            answer = unix_http.send(self._path, method, url, content, self.deadline, login=login)
+            answer = unix_http.send(self._path, method, url, content, self.deadline, login=login, check=check)
         except OSError as error:
             self._version = ""  # the engine may be upgraded before the next request
             raise _unanswered(error, self.deadline) from None
@@ -210,13 +212,16 @@ class Engine:
         finally:
             self.deadline = usual
 
-    def pull(self, image: str, login: str, timeout: float) -> None:
-        """Pull an image, and wait at most `timeout` seconds. Only a failure before the first download raises."""
+    def pull(self, image: str, login: str, timeout: float, check: unix_http.Check | None = None) -> None:
+        """Pull an image, and wait at most `timeout` seconds. Only a failure before the first download raises.
+
+        An exception of `check` closes the connection, which cancels the pull.
+        """
         url = self._versioned("/images/create") + _encode_query({"fromImage": image})
         usual = self.deadline
         self.deadline = timeout
         try:
-            self._send("POST", url, None, login)
+            self._send("POST", url, None, login, check)
         finally:
             self.deadline = usual
 

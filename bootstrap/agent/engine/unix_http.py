@@ -7,7 +7,10 @@ import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
+from typing import Callable, NamedTuple
+
+Check = Callable[[], None]
+_CHECK_INTERVAL = 0.1  # seconds
 
 
 class Answer(NamedTuple):
@@ -18,19 +21,24 @@ class Answer(NamedTuple):
     body: bytes
 
 
-def send(path: str, method: str, url: str, body: str | None, deadline: float, *, login: str = "") -> Answer:
+def send(
+    path: str, method: str, url: str, body: str | None, deadline: float, *, login: str = "", check: Check | None = None
+) -> Answer:
     """Send one request, with JSON as `body`, to the socket at `path`. `deadline` is in seconds, for the whole answer.
 
-    `login` is a registry login for the header X-Registry-Auth, or "".
+    `login` is a registry login for the header X-Registry-Auth, or "". `check` is called repeatedly until the answer is
+    complete; if it raises an exception, the connection is closed.
     Raises OSError, also for an incomplete answer; a timeout is a TimeoutError or socket.timeout.
     """
     head = [f"{method} {url} HTTP/1.1", "Host: docker"]
     if login:
         head.append(f"X-Registry-Auth: {login}")
-    return exchange(path, head, body, deadline)
+    return exchange(path, head, body, deadline, check)
 
 
-def exchange(place: str | tuple[str, int], head: list[str], body: str | None, deadline: float) -> Answer:
+def exchange(
+    place: str | tuple[str, int], head: list[str], body: str | None, deadline: float, check: Check | None = None
+) -> Answer:
     """Do the same as `send`, to the path of a socket or to an IPv4 address and a port.
 
     `head` has the first lines of the request.
@@ -44,7 +52,7 @@ def exchange(place: str | tuple[str, int], head: list[str], body: str | None, de
         peer.settimeout(deadline)
         peer.connect(place)
         peer.sendall("\r\n".join([*head, "", ""]).encode() + content)
-        return _parse(_read(peer, until))
+        return _parse(_read(peer, until, check))
 
 
 def read_lines(path: str, url: str, deadline: float, *, first: bool) -> Answer:
@@ -81,12 +89,21 @@ def _streaming(path: str, url: str, deadline: float) -> Iterator[socket.socket]:
         yield peer
 
 
-def _read(peer: socket.socket, until: float) -> bytes:
+def _read(peer: socket.socket, until: float, check: Check | None) -> bytes:
     """Read until the other side closes the connection."""
     parts = []
-    while part := _receive(peer, until):
+    while part := _receive_checked(peer, until, check) if check else _receive(peer, until):
         parts.append(part)
     return b"".join(parts)
+
+
+def _receive_checked(peer: socket.socket, until: float, check: Check) -> bytes:
+    """Like `_receive`, but call `check` first, and then every _CHECK_INTERVAL."""
+    while time.monotonic() + _CHECK_INTERVAL < until:
+        check()
+        with suppress(TimeoutError, socket.timeout):
+            return _receive(peer, time.monotonic() + _CHECK_INTERVAL)
+    return _receive(peer, until)
 
 
 def _receive(peer: socket.socket, until: float) -> bytes:

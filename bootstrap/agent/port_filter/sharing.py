@@ -8,19 +8,18 @@ from __future__ import annotations
 
 import contextlib
 import json
-import random
 import threading
 from collections.abc import Sequence
 from typing import cast
 
 from bootstrap.agent.context import Context
-from bootstrap.agent.errors import RETRYABLE, AgentError
+from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.control import FORMED
-from bootstrap.agent.protocol.documents import parse_object
-from bootstrap.agent.protocol.machine import MAX_REPORT_BYTES, PEER_QUESTIONS, REPORT_PORT
+from bootstrap.agent.protocol.machine import PEER_QUESTIONS, REPORT_PORT
 from bootstrap.agent.protocol.names import DEFAULT_DATA_PATH_PORT
 from bootstrap.agent.protocol.peers import Peers, list_peers
-from bootstrap.agent.reports.sender import Manager, connect
+from bootstrap.agent.reports.questions import ask_for_object
+from bootstrap.agent.reports.sender import Manager
 from bootstrap.agent.reports.tls import Credentials
 from bootstrap.agent.swarm import nodes
 
@@ -59,14 +58,4 @@ class PeerResponder:
 
 def ask_managers(credentials: Credentials, managers: Sequence[Manager], port: int = REPORT_PORT) -> Peers | None:
     """Return the peers from the first manager that has them, or None."""
-    for manager in random.sample(managers, len(managers)):
-        with contextlib.suppress(*RETRYABLE):
-            credentials.refresh()
-            credentials.client.set_alpn_protocols([PEER_QUESTIONS])
-            with connect(credentials, manager, port) as connection, connection.makefile("rb") as lines:
-                if connection.selected_alpn_protocol() != PEER_QUESTIONS:
-                    continue
-                connection.sendall(QUESTION)
-                if peers := parse_object(lines.readline(MAX_REPORT_BYTES).decode()):
-                    return cast("Peers", peers)
-    return None
+    return cast("Peers | None", ask_for_object(credentials, managers, PEER_QUESTIONS, QUESTION, port))

@@ -20,6 +20,7 @@ REPORT_INTERVAL = 5.0  # seconds between two reports, unless something changes
 MAX_REPORT_BYTES = 128 << 10
 QUESTIONS = "bootstrap-names/1"
 PEER_QUESTIONS = "bootstrap-peers/1"  # likewise, for port_filter/sharing.py
+IMAGE_QUESTIONS = "bootstrap-images/1"  # likewise, for prefetch/offers.py
 MAX_NAMES = 300  # of one question, so that the longest names fit into MAX_REPORT_BYTES
 FAILURE_LIMIT = 300.0  # seconds for which a loop of the agent may fail, or a node that has reported may be silent
 

@@ -41,13 +41,14 @@ class Listener:
         swarm: str,
         credentials: Credentials,
         inbox: Inbox,
-        answer: Callable[[bytes], bytes],
+        answer: Callable[[bytes, str], bytes],
         *,
         port: int = REPORT_PORT,
     ) -> None:
         """Start listening in a thread. Raises OSError, for example if another program has the port.
 
-        Only nodes of the swarm with the ID `swarm` are served. `answer` returns the reply to the line of a question.
+        Only nodes of the swarm with the ID `swarm` are served. `answer` gets the line of a question and the ID of
+        the node that asks, and returns the reply.
         """
         self._answer = answer
         self._max_connections = _raise_file_limit(_MAX_CONNECTIONS + _SPARE_FILES) - _SPARE_FILES
@@ -100,7 +101,7 @@ class Listener:
             key = peer.node + (connection.selected_alpn_protocol() or "")
             if peer.swarm == self.swarm and peer.role in (MANAGER, WORKER) and self._admit(key, connection):
                 try:
-                    self._receive(key, connection)
+                    self._receive(key, peer.node, connection)
                 finally:
                     self._forget(key, connection)
 
@@ -131,7 +132,7 @@ class Listener:
             if self._connections.get(key) is connection:
                 del self._connections[key]
 
-    def _receive(self, key: str, connection: ssl.SSLSocket) -> None:
+    def _receive(self, key: str, node_id: str, connection: ssl.SSLSocket) -> None:
         """Read lines until the connection ends, or until one is too large. An invalid one raises a RETRYABLE error."""
         connection.settimeout(_IDLE_TIMEOUT)
         with connection.makefile("rb") as lines:
@@ -139,7 +140,7 @@ class Listener:
                 if self._connections.get(key) is not connection:
                     return
                 if connection.selected_alpn_protocol():
-                    connection.sendall(self._answer(line))
+                    connection.sendall(self._answer(line, node_id))
                 else:
                     self._inbox.put(key, line)
                 if self._closed.wait(_MIN_REPORT_INTERVAL):

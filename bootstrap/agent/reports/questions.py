@@ -17,6 +17,7 @@ from typing import Any, Callable
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, AgentError, Attempts, explain
+from bootstrap.agent.protocol.documents import parse_object
 from bootstrap.agent.protocol.machine import MAX_NAMES, MAX_REPORT_BYTES, QUESTIONS, REPORT_PORT
 from bootstrap.agent.this_node import observe
 
@@ -76,6 +77,23 @@ class Inquirer:
                 self._failed[manager] = now()
                 self._attempts.log_once(f"cleanup cannot ask the manager {manager[1]} about services: {explain(error)}")
         return None
+
+
+def ask_for_object(
+    credentials: Credentials, managers: Sequence[Manager], protocol: str, question: bytes, port: int = REPORT_PORT
+) -> dict[str, Any] | None:
+    """Ask a question of another ALPN `protocol`. Returns the first manager's answer that is a JSON object, or None."""
+    for manager in random.sample(managers, len(managers)):
+        with contextlib.suppress(*RETRYABLE):
+            credentials.refresh()
+            credentials.client.set_alpn_protocols([protocol])
+            with connect(credentials, manager, port) as connection, connection.makefile("rb") as lines:
+                if connection.selected_alpn_protocol() != protocol:
+                    continue
+                connection.sendall(question)
+                if answer := parse_object(lines.readline(MAX_REPORT_BYTES).decode()):
+                    return answer
+    return None
 
 
 def _ask(connection: ssl.SSLSocket, names: Sequence[str]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, cast
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.identity import load_identity
 from bootstrap.agent.files import read_file
-from bootstrap.agent.protocol.machine import PEER_QUESTIONS, QUESTIONS
+from bootstrap.agent.protocol.machine import IMAGE_QUESTIONS, PEER_QUESTIONS, QUESTIONS
 
 MANAGER = "swarm-manager"
 WORKER = "swarm-worker"
@@ -58,7 +58,8 @@ class Credentials:
         server = _load(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), certificate + key, password, roots)
         # A reporting node treats any data from the manager as the end of the connection, even a session ticket.
         server.num_tickets = 0
-        server.set_alpn_protocols([QUESTIONS, PEER_QUESTIONS])  # clients choose one to ask instead of reporting
+        # Clients choose one of these to ask instead of reporting.
+        server.set_alpn_protocols([QUESTIONS, PEER_QUESTIONS, IMAGE_QUESTIONS])
         self.client = client
         self.server = server
         self._loaded = present

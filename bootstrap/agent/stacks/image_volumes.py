@@ -14,8 +14,6 @@ from bootstrap.agent.files import replace_file
 from bootstrap.agent.protocol.registries import registry_of, split_image
 from bootstrap.agent.protocol.requests import PULL_TIMEOUT, ImageQuestion
 
-from .rehearsal import ask_login
-
 PULLED = "pulled"  # a folder in the agent's state: by image ID, the name by which a plan has pulled it, for the cleanup
 
 
@@ -23,18 +21,19 @@ def read_volume_paths(context: Context, request: ImageQuestion) -> dict[str, dic
     """Return {"images": {image: paths}}. An image that the node neither has nor can pull is left out."""
     found = {}
     for image in request["images"]:
-        raw = _inspect(context.engine, image)
+        raw = inspect_image(context.engine, image)
         if raw is None and "logins" in request:
             with suppress(AgentError):
                 _pull(context, image, request["logins"])
-            if raw := _inspect(context.engine, image):
+            if raw := inspect_image(context.engine, image):
                 replace_file(os.path.join(context.paths.state, PULLED, raw["Id"]), image)
         if raw:
             found[image] = sorted((raw.get("Config") or {}).get("Volumes") or ())
     return {"images": found}
 
 
-def _inspect(engine: Engine, image: str) -> Any:
+def inspect_image(engine: Engine, image: str) -> Any:
+    """Return the engine's description of an image; None if this node lacks it."""
     try:
         return engine.request("GET", f"/images/{quote(image, safe='/:@')}/json")
     except EngineError as error:
@@ -45,6 +44,8 @@ def _inspect(engine: Engine, image: str) -> Any:
 
 def _pull(context: Context, image: str, logins: dict[str, dict[str, str]]) -> None:
     """Pull with the login that a deployment would use. A pull that fails after its start raises nothing."""
+    from .rehearsal import ask_login  # the resident agent does not need its HTTP server
+
     own = {registry: login for registry, login in logins.items() if registry == registry_of(image)}
     login = ask_login(context, image, own)
     name = "@".join(filter(None, split_image(image)))  # without a tag, the engine would pull all tags

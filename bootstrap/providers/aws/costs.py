@@ -28,9 +28,9 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource], data_type: str) 
         _count_resource(estimate, resource)
     for pool in cluster.groups:
         if has_public_address(cluster, pool):
-            estimate.count("public-address", pool.size.minimum, pool.size.maximum)
+            estimate.count("public-address", pool.least_with_spare, pool.size.maximum)
         if needs_monitoring(pool):
-            estimate.count("monitoring", pool.size.minimum, pool.size.maximum)
+            estimate.count("monitoring", pool.least_with_spare, pool.size.maximum)
     return estimate.finish()
 
 

@@ -34,14 +34,14 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
             estimate.count("secret-version", VERSIONS_PER_SECRET)
     for pool in cluster.groups:
         if pool.public:
-            estimate.count("public-address", pool.size.minimum, pool.size.maximum)
+            estimate.count("public-address", pool.least_with_spare, pool.size.maximum)
     return estimate.finish()
 
 
 def _count_nat(estimate: Estimate, cluster: Cluster) -> None:
     """Add the cost of Cloud NAT, which depends on the number of machines without public addresses."""
     private = [pool for pool in cluster.groups if not pool.public]
-    least = sum(pool.size.minimum for pool in private)
+    least = sum(pool.least_with_spare for pool in private)
     most = sum(pool.size.maximum for pool in private)
     estimate.count("cloud-nat", min(least, MAX_BILLED_MACHINES), min(most, MAX_BILLED_MACHINES))
     estimate.count("public-address", ceil(least / MACHINES_PER_ADDRESS), ceil(most / MACHINES_PER_ADDRESS))

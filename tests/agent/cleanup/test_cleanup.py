@@ -8,7 +8,7 @@ import pytest
 
 from bootstrap.agent import cleanup_loop
 from bootstrap.agent.cleanup import cleaner, contents, disks
-from bootstrap.agent.cleanup.history import Container, Image, parse_image, record, split_reference
+from bootstrap.agent.cleanup.history import PULLED_AHEAD, Container, Image, parse_image, record, split_reference
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.files import replace_file
 from bootstrap.agent.logs.state import report_file
@@ -48,6 +48,19 @@ def test_it_starts_above_the_first_limit_and_stops_at_the_second(node):
     assert fill(node, 80) == "abcde"
     assert fill(node, 81) == "cde"
     assert node.keeper.contents == []
+
+
+@pytest.mark.parametrize(("has_run", "left"), [(False, ""), (True, "sha256:a")])
+def test_an_image_that_was_pulled_in_advance_may_go_until_a_task_has_used_it(node, has_run, left):
+    reference = "shop:a@sha256:of-a-"
+    node.services = {"web": reference}
+    node.images["sha256:a"] = {"Id": "sha256:a", "RepoDigests": ["shop@sha256:of-a-"]}
+    replace_file(str(Path(node.paths.state, PULLED_AHEAD, "sha256:a")), reference)
+    if has_run:
+        deploy(node, "web", "sha256:a", reference=reference)
+        node.end("web")
+
+    assert fill(node) == left
 
 
 @pytest.mark.parametrize("reference", ["shop:a", "shop:a@sha256:of-a-"])

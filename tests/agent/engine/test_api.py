@@ -246,3 +246,16 @@ def test_only_complete_events_are_returned(server: Server, engine: Engine) -> No
     server.answers.append(b'HTTP/1.0 200 OK\r\n\r\n{"Type": "node"}\n{"Type": "ser')
     assert engine.events(["node"], 1.5, 2, first=True) == [{"Type": "node"}]
     assert server.requests[1].startswith("GET /v1.45/events?since=1.500000&until=2.000000&filters=%7B%22type%22")
+
+
+@pytest.mark.process
+def test_a_failed_check_closes_the_connection_of_a_silent_pull(tmp_path: Path) -> None:
+    checks = iter([None, None])
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(tmp_path / "s"))
+        listener.listen(1)
+        with pytest.raises(StopIteration):
+            send(str(tmp_path / "s"), "POST", "/images/create", None, 30, check=lambda: next(checks))
+        with listener.accept()[0] as peer:
+            assert _read_request(peer).startswith("POST /images/create")
+            assert peer.recv(1) == b""

@@ -316,3 +316,11 @@ def test_nodes_that_accept_no_tasks_have_no_room(change: dict[str, str]) -> None
 
     assert grow(state, [pool()]).sizes == {"web": 3}
     assert find_spare(state, {"n1": "a"}, {}) == {}
+
+
+def test_many_full_nodes_with_different_tasks_do_not_hide_a_spare_one() -> None:
+    running = [task for number in range(1, 31) for task in tasks("db", 1, f"n{number}", memory=3 + number / 100)]
+    running += [*tasks("web", 2, "n31", memory=1), *tasks("web", 2, "n32", memory=1)]
+    state = read_state([node(f"n{number}") for number in range(1, 33)], running, [service("web"), service("db")])
+
+    assert find_spare(state, dict.fromkeys(state.rooms, "a"), {}) == {"n31": 2}

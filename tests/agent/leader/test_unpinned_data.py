@@ -2,7 +2,7 @@
 
 import pytest
 
-from bootstrap.agent.leader.unpinned_data import find_holders
+from bootstrap.agent.leader.unpinned_data import find_holders, has_last_copy
 from bootstrap.agent.protocol.places import IMAGE_VOLUMES
 from bootstrap.agent.swarm.services import parse_service
 from bootstrap.agent.swarm.tasks import Task
@@ -51,3 +51,13 @@ def test_a_node_with_data_stays(case):
 ], ids=str)  # fmt: skip
 def test_a_node_with_disposable_files_may_go(case):
     assert not is_kept(**case)
+
+
+@pytest.mark.parametrize(("gone", "is_last"), [(set(), False), ({"n1"}, False), ({"n1", "n2"}, True)])
+def test_the_last_copy_of_a_global_service_stays_while_the_others_leave(gone, is_last):
+    spec = {"Name": "app", "Mode": {"Global": {}}, "TaskTemplate": {"ContainerSpec": {"Mounts": [FILES]}}}
+    running = [Task(service_id="S", node_id=node, state="running") for node in ("n0", "n1", "n2")]
+    report = {"anonymous": {}, "volumes": {"app": False}, "volumes_written": {"rows": "app"}}
+    reports = {task.node_id: report for task in running}
+
+    assert has_last_copy(running, [parse_service({"ID": "S", "Spec": spec})], reports, "n0", gone) == is_last

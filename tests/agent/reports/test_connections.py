@@ -56,7 +56,12 @@ class Swarm:
 
     def listen(self, credentials=None, port=0, answer=bytes):
         self.listener = Listener(
-            HOME, "swarm1", credentials or self.enrol("m1", "manager"), self.inbox, answer, port=port
+            HOME,
+            "swarm1",
+            credentials or self.enrol("m1", "manager"),
+            self.inbox,
+            lambda line, _: answer(line),
+            port=port,
         )
         self.stack.callback(self.listener.close)
 

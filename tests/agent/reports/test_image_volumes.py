@@ -87,7 +87,7 @@ def test_a_node_pulls_only_on_request_and_one_tag_with_its_login(monkeypatch, tm
             raise EngineError("no such image", status=404)
         return {"Id": "sha256:1", "Config": {"Volumes": {"/files": {}}}}
 
-    monkeypatch.setattr(image_volumes, "ask_login", lambda _, __, logins: ",".join(logins))
+    monkeypatch.setattr("bootstrap.agent.stacks.rehearsal.ask_login", lambda _, __, logins: ",".join(logins))
     context = SimpleNamespace(engine=SimpleNamespace(pull=pull, request=inspect), paths=SimpleNamespace(state=tmp_path))
     request = {"images": ["gone:1", "registry.test/own"]}
 

@@ -1,0 +1,7 @@
+version: 2
+cluster: c
+provider: aws
+managers: {count: 3}
+pools:
+  web: {min: 1, max: 2, autoscale: {cpu: 60, spare: 1}}
+aws: {region: eu-west-1}
