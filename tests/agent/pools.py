@@ -7,7 +7,7 @@ from collections import Counter
 from itertools import cycle
 
 from bootstrap.agent import reconcile
-from bootstrap.agent.leader import changes
+from bootstrap.agent.leader import changes, scaling
 from bootstrap.agent.protocol.text import format_stamp
 from tests.agent.fake_tasks import is_wanted, spec, state
 from tests.agent.large import Large
@@ -36,14 +36,14 @@ class Pools(Large):
             self.resize_pool(name, pool["size"], at_once=True)
 
     @property
-    def sizes(self):
+    def group_sizes(self):
         taken = ("Terminating:Wait", "")
         counted = Counter(machine["pool"] for machine in self.machines.values() if machine["life"] not in taken)
         return {name: counted[name] for name in self._given}
 
     def resize_pool(self, pool, size, *, at_once=False):
         known = set(self.machines)
-        self.resize(self.size + size - self.sizes[pool], at_once=at_once)
+        self.resize(self.size + size - self.group_sizes[pool], at_once=at_once)
         for key in sorted(self.machines.keys() - known):
             self.machines[key].update(pool=pool, memory=next(self._memory[pool]))
 
@@ -53,10 +53,12 @@ class Pools(Large):
         self.swarm.nodes[machine["engine"].node_id]["Description"]["Resources"]["MemoryBytes"] = machine["memory"] << 20
 
     def slow_down(self):
-        """Let the leader rest for 50 s between its rounds unless something changes, so that days pass in a sixth of the time."""
-        self._patch.setattr(reconcile, "_TICK_INTERVAL", 50.0)
-        self._patch.setattr(changes, "_REQUEST_SECONDS", 50.0)
-        self.change_control(timers={**self.control["timers"], "stable": 600})
+        """Let the leader rest for 150 s between its rounds unless something changes, so that days pass ten times as fast."""
+        self._patch.setattr(reconcile, "_TICK_INTERVAL", 150.0)
+        self._patch.setattr(changes, "_REQUEST_SECONDS", 150.0)
+        self._patch.setattr(scaling, "MAX_ROUND_GAP", 600.0)
+        self.change_control(timers={**self.control["timers"], "stable": 1200})
+        self.heartbeat_interval = 100
         self.run(150)  # the new timer makes the leader count as newly elected
         self.reset()
 

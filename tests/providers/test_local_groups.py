@@ -299,6 +299,17 @@ def test_the_rule_for_waiting_tasks_is_in_the_group_and_in_the_control_object(ma
     assert not plan_of(scaled)
 
 
+def test_spare_changes_only_the_control_object(machine: Machine) -> None:
+    rule = {"tasks": True, "idle": 60}
+    up(provider(cluster(pool("web", WEB, autoscale=rule))))
+    roomy = provider(cluster(pool("web", WEB, autoscale=rule, spare="20%")))
+
+    assert [change.resource.key for change in plan_of(roomy).changes] == ["control/prod"]
+    up(roomy)
+    assert (roomy.control() or {})["pools"]["web"]["scale"]["spare"] == "20%"
+    assert not plan_of(roomy)
+
+
 def test_up_keeps_the_hosts_that_the_leader_has_started_in_the_meantime(machine: Machine) -> None:
     rule = {"tasks": True, "idle": 60}
     up(provider(cluster(pool("web", WEB, autoscale=rule))))

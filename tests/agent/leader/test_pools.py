@@ -25,17 +25,17 @@ def test_a_peak_runs_in_the_spare_room_which_the_pool_restores_and_gives_back(cr
     cluster = create(web={"size": 1, "spare": "1"})
     cluster.add_service("web", 4, 250)
     cluster.run(120)
-    assert cluster.sizes == {"web": 2}
+    assert cluster.group_sizes == {"web": 2}
 
     cluster.scale("web", 8)
     assert cluster.run(15, lambda: cluster.running() == 8) is not None
     cluster.run(120)
-    assert cluster.sizes == {"web": 3}
+    assert cluster.group_sizes == {"web": 3}
 
     cluster.scale("web", 4)
     cluster.reset()
     cluster.run(420)
-    assert (cluster.sizes, len(cluster.times["taken"]), cluster.times["asked"]) == ({"web": 2}, 1, {})
+    assert (cluster.group_sizes, len(cluster.times["taken"]), cluster.times["asked"]) == ({"web": 2}, 1, {})
 
 
 @pytest.mark.long
@@ -72,7 +72,7 @@ def test_a_task_that_no_machine_can_run_keeps_no_machine(create, task):
     cluster.add_service("web", 2, 100)
     cluster.add_service("odd", 1, **task)
 
-    assert cluster.run(420, lambda: cluster.sizes["web"] == 1) is not None
+    assert cluster.run(420, lambda: cluster.group_sizes["web"] == 1) is not None
 
 
 @pytest.mark.long
@@ -85,7 +85,7 @@ def test_the_old_tasks_of_a_release_that_fits_nowhere_stay_on_their_nodes(create
 
     cluster.run(360)
 
-    assert (cluster.sizes, cluster.running()) == ({"web": 3}, 3)
+    assert (cluster.group_sizes, cluster.running()) == ({"web": 3}, 3)
 
 
 @pytest.mark.long
@@ -103,7 +103,7 @@ def test_a_pool_that_gets_only_small_machines_stops_trying_and_says_so(create):
 
     cluster.run(400)
 
-    assert cluster.sizes == {"web": 4}
+    assert cluster.group_sizes == {"web": 4}
     assert cluster.control["stuck"]["big"].startswith("only the larger machines of pool web")
 
 

@@ -1,3 +1,4 @@
+#> autoscale-spare-cpu.yml:7:53: error[E020]: pools.web.autoscale.spare: 'spare' requires 'tasks'; add tasks: true, or remove it
 version: 2
 cluster: c
 provider: aws
