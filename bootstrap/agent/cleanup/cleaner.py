@@ -159,11 +159,14 @@ class Cleaner:
         return True
 
     def remove_volumes(self) -> None:
-        """Remove the unwritten volumes of former images. Each release can leave one, so this waits for no full disk."""
+        """Remove former images' volumes that have no data. Each release can leave one, so this waits for no full disk."""
         unmounted = volumes.list_unmounted(self._context)
         used = self._find_used_names(unmounted) if unmounted else None
+        if used is None:
+            return
+        succeeded = volumes.list_succeeded(self._context, unmounted)
         for name, folder in unmounted.items():
-            if used is not None and name not in used and volumes.is_unwritten(folder):
+            if name not in used and (name in succeeded or volumes.is_unwritten(folder)):
                 with _skip_if_refused():
                     self._context.engine.delete("volumes", name)
 

@@ -158,6 +158,15 @@ class ImageQuestion(TypedDict):
     logins: NotRequired[dict[str, dict[str, str]]]  # as in `Deployment`; with this key, the node pulls the images
 
 
+class VolumeName(TypedDict):
+    """The name for the anonymous volume that a service has at `path`."""
+
+    stack: str
+    service: str
+    path: str
+    volume: str
+
+
 class Volume(TypedDict):
     """The settings of a volume, with the keys of the Engine API."""
 

@@ -240,6 +240,9 @@ READ_VOLUME_PATHS: Verb[requests.ImageQuestion, dict[str, dict[str, list[str]]]]
     "stacks.image_volumes:read_volume_paths",
     STDIN,
 )  # answer: images, with the paths of each
+NAME_VOLUME: Verb[requests.VolumeName, Done] = Verb(
+    "name-volume", "move an anonymous volume's files to a named one; JSON on stdin", "stacks.naming:name_volume", STDIN
+)
 FIND_DIGESTS: Verb[requests.Tags, answers.Digests] = Verb(
     "find-digests", "print the digests that tags have now; JSON on stdin", "commands.handlers:find_digests", STDIN
 )

@@ -25,7 +25,7 @@ class WriteWatch:
         paths = [] if is_job else parse_image_volumes(labels)
         named = [mount for mount in raw.get("Mounts") or () if mount.get("Name")]
         mounts = [mount for mount in named if mount["Destination"] in paths]
-        if _is_global(labels) and not is_job:
+        if is_global(labels) and not is_job:
             mounts = [mount for mount in named if is_plain(context, mount) and not ANONYMOUS.fullmatch(mount["Name"])]
         self._folders = {mount["Name"]: context.paths.at(mount["Source"]) for mount in mounts}
         self._written = {mount["Name"] for mount in mounts if will_save(raw, mount["Destination"])}
@@ -45,7 +45,7 @@ class WriteWatch:
         return has_own_files(folder, read_birth(self._raw)._replace(created=read_creation(folder)), _MAX_ENTRIES)
 
 
-def _is_global(labels: dict[str, str]) -> bool:
+def is_global(labels: dict[str, str]) -> bool:
     """A global task has its node's ID in its name, where another task has its slot."""
     return f".{labels.get('com.docker.swarm.node.id')}." in labels.get("com.docker.swarm.task.name", "")
 
@@ -54,7 +54,7 @@ def list_written(context: Context) -> dict[str, dict[str, str]]:
     """Return {"volumes": {name: service}} for the written volumes, including those of ended tasks."""
     written: dict[str, str] = {}
     for container in context.engine.labelled("containers/json", SERVICE_LABEL, all="1"):
-        is_watched = parse_image_volumes(container["Labels"]) or _is_global(container["Labels"])
+        is_watched = parse_image_volumes(container["Labels"]) or is_global(container["Labels"])
         if is_watched and container["State"] in ("running", "paused", "exited"):
             raw = context.engine.request("GET", f"/containers/{container['Id']}/json")
             service = container["Labels"].get(SERVICE_LABEL, "")

@@ -70,9 +70,7 @@ def find_anonymous(
         instance = str(node["instance"])
         for service in sorted({*filled, *unknown} & survey.services.keys()):
             name = name_anonymous(service)
-            paths = sorted(
-                path for path in {*filled.get(service, ()), *unknown.get(service, ())} if not is_temporary(path)
-            )
+            paths = _list_lost(survey, step, instance, service, {*filled.get(service, ()), *unknown.get(service, ())})
             writers = {name + path: counts[name + path] for path in filled.get(service, ()) if name + path in counts}
             unshared = (path for path in paths if disposable.get(name + path, 0) <= 1)
             is_protected = any(
@@ -83,6 +81,14 @@ def find_anonymous(
                 data = Data(name, services, node["hostname"], instance, is_protected=is_protected)
                 found.append(AnonymousFiles(data, paths, writers))
     return found
+
+
+def _list_lost(survey: DataSurvey, step: Step, instance: str, service: str, paths: set[str]) -> list[str]:
+    """Return the paths that are not temporary, without those whose volume gets a name on a machine that stays."""
+    for naming in survey.namings:
+        if (naming.service, naming.instance) == (service, instance) and instance not in step.machines:
+            paths = paths - {naming.path}
+    return sorted(path for path in paths if not is_temporary(path))
 
 
 def _count_writers(survey: DataSurvey, asked: Sequence[NodeStatus], answers: Sequence[_Answer]) -> Counter[str]:

@@ -48,6 +48,7 @@ from bootstrap.agent.protocol.places import list_folders, list_sole_copies, list
 from bootstrap.agent.protocol.status import NodeStatus
 from bootstrap.apps.data.resource import ask_copies, ask_written
 from bootstrap.apps.stacks.image_volumes import keep_image_volumes
+from bootstrap.apps.stacks.naming import Naming
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.base import Instance, Provider
 from bootstrap.providers.disks import HasDataDisks, with_former_disks
@@ -60,6 +61,7 @@ class DataSurvey:
     """What is known about a cluster's data. Managers and machines are asked only when needed, and only once.
 
     `view` is the swarm's state as a manager has reported it. Without it, only the homes in `control` are known.
+    The volumes of a plan's `namings` count as having their files already.
     """
 
     cluster: Cluster
@@ -67,6 +69,7 @@ class DataSurvey:
     control: Control
     view: View | None
     instances: Sequence[Instance]
+    namings: Sequence[Naming] = ()
 
     @classmethod
     def of(
@@ -158,7 +161,11 @@ class DataSurvey:
     def copies(self) -> dict[str, dict[str, Copy]]:
         """The volumes on the machines, by instance ID and name. A node that is down or does not respond is missing."""
         up = (node for node in self.nodes if node["state"] != "down")
-        return ask_copies(self.provider, (self.machines[str(node["instance"])] for node in up))
+        copies = ask_copies(self.provider, (self.machines[str(node["instance"])] for node in up))
+        for naming in self.namings:
+            copy = Copy(kind=LOCAL, state=FILLED, created=0, is_held=False)
+            copies.setdefault(naming.instance, {})[naming.volume] = copy
+        return copies
 
     @cached_property
     def image_volumes(self) -> dict[str, set[str]]:
@@ -309,10 +316,12 @@ class DataSurvey:
         return [self.machines[str(node["instance"])] for node in self.list_suited(user)]
 
     def judge_copy(self, machine: Instance, volume: str, state: str) -> str:
-        """Return the `state` that a machine has reported for a volume, corrected for former homes.
+        """Return the `state` that a machine has reported for a volume, corrected for former homes and `namings`.
 
         A former home that lacks its marker file reports FILLED (it has files), which is returned as RETIRED.
         """
+        if any((naming.volume, naming.instance) == (volume, machine.id) for naming in self.namings):
+            return FILLED
         retired = self.control["homes"][volume]["retired"] if volume in self.control["homes"] else {}
         is_former = machine.id in retired or self.find_disk(machine) in retired
         return RETIRED if is_former and state == FILLED else state

@@ -28,6 +28,7 @@ from bootstrap.apps.stacks.images import find_running, keep_running, unbuilt_err
 from bootstrap.apps.stacks.logins import Login, fingerprint_login
 from bootstrap.apps.stacks.migrations import Migrator
 from bootstrap.apps.stacks.names import await_names
+from bootstrap.apps.stacks.naming import Naming
 from bootstrap.apps.stacks.tags import find_resolved, with_digests
 from bootstrap.apps.stacks.unset import unset_error
 from bootstrap.apps.stacks.variables import digest_variables
@@ -90,6 +91,7 @@ class SwarmStack(Resource):
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)
     # By volume or folder: its former services, which must end before a service of this stack writes to it.
     former: Mapping[str, list[str]] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
+    namings: tuple[Naming, ...] = field(default=(), compare=False, repr=False, kw_only=True)
     # The commit, time and user of the release.
     origin: Origin | None = field(default=None, compare=False, repr=False, kw_only=True)
     # True if nothing was built, so that the stack keeps the built images that were running.
@@ -160,6 +162,8 @@ class SwarmStack(Resource):
             raise error
         if self.awaited_names:
             await_names(self.agent, self.awaited_names, self.name)
+        for naming in self.namings:
+            naming.apply(self.name)
         already_deployed = self._run_steps(old)
         document = self.describe_deployment()
         # The agent starts the services in `once` again if they have ended, so those just deployed are taken out.

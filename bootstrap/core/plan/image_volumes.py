@@ -17,11 +17,11 @@ from bootstrap.agent.protocol.places import mark_image
 from bootstrap.agent.protocol.registries import registry_of, split_image
 from bootstrap.agent.protocol.requests import PULL_TIMEOUT, ImageQuestion
 from bootstrap.agent.protocol.status import NodeStatus
-from bootstrap.apps.data.losses import judge_written
 from bootstrap.apps.data.survey import DataSurvey
 from bootstrap.apps.stacks.image_volumes import refuse_unseen, with_image_volumes
 from bootstrap.apps.stacks.images import MAX_CALLS, NODE_TIMEOUT
 from bootstrap.apps.stacks.logins import Login, describe_logins
+from bootstrap.apps.stacks.naming import UNNAMED
 from bootstrap.apps.stacks.resource import SwarmStack
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
@@ -52,7 +52,8 @@ def plan_image_volumes(
             continue
         stack = with_image_volumes(resource.stack, stacks[resource.name].image_paths)
         if not resource.find_obstacle(change.old):
-            is_release = not isinstance(change.old, SwarmStack) or change.old.hash != resource.hash
+            has_new_files = not isinstance(change.old, SwarmStack) or change.old.hash != resource.hash
+            is_release = has_new_files or UNNAMED in change.fields
             stack = finder.add_volumes(stack, resource.resolved, resource.logins, is_release=is_release)
             if fault := replace(resource, stack=stack).find_obstacle(change.old):  # of a database in a new volume
                 refusals.append(fault)
@@ -119,7 +120,7 @@ class PathFinder:
         """
         images = {service: resolved.get(f"{stack.name}_{service}", stack.images[service]) for service in stack.keeping}
         new = self._list_new(stack, images)
-        disposable = self._list_disposable(stack, new, is_release=is_release)
+        disposable = self._list_scaled(stack, stack.keeping if is_release else new)
         stack = _keeping(stack, stack.keeping - disposable)
         images = {service: images[service] for service in stack.keeping}
         new -= disposable
@@ -138,29 +139,19 @@ class PathFinder:
         unseen = {images[service] for service in starting - found.keys() - _list_stopped(stack) if self._pulls}
         return replace(with_image_volumes(stack, wanted), unseen_images=tuple(sorted(unseen)))
 
-    def _list_disposable(self, stack: Stack, new: set[str], *, is_release: bool) -> set[str]:
-        """Return the services whose volumes stay anonymous, although the files suggest otherwise. `new` get a new image.
-
-        One kind was scaled by hand, and its replicas would share a volume. The other is a global service of a plain
-        stack to which several nodes write: each image would leave a full volume on each node.
-        """
+    def _list_scaled(self, stack: Stack, services: Collection[str]) -> set[str]:
+        """Return those of the services that were scaled by hand, and whose replicas must not begin to share a volume."""
         survey = self._survey
         reports = survey.view.stacks if survey.view else ()
         scaled = {name: counts[0] for report in reports for name, counts in report["scaled"].items()}
         found = set()
-        global_services = {}
-        for service in stack.keeping if is_release else new:
+        for service in stack.replicas.keys() & services:
             name = f"{stack.name}_{service}"
-            volumes = survey.image_volumes.get(name, set())
-            if name not in survey.mounted["disposable"] or volumes & survey.control["homes"].keys():
-                continue
-            if service in stack.replicas:
-                if scaled.get(name) == stack.replicas[service][0]:  # another number in the files ends the scaling
-                    found.add(service)
-            elif name in survey.mounted["global_services"] and not stack.compose and (service in new or not volumes):
-                global_services[name] = service
-        written = judge_written(survey, global_services)
-        return found.union(global_services[name] for name, is_data in written.items() if not is_data)
+            has_home = survey.image_volumes.get(name, set()) & survey.control["homes"].keys()
+            is_scaled = scaled.get(name) == stack.replicas[service][0]  # another number in the files ends the scaling
+            if is_scaled and name in survey.mounted["disposable"] and not has_home:
+                found.add(service)
+        return found
 
     def _may_be_unnamed(self, stack: Stack, service: str) -> bool:
         """Return whether a deployed service has an anonymous volume, or if no node has reported that.

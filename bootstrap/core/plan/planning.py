@@ -54,6 +54,7 @@ from bootstrap.core.plan.listing import (
     with_swarm,
     without_leaving,
 )
+from bootstrap.core.plan.naming import plan_naming, with_unnamed
 from bootstrap.core.plan.notes import mixed_engines, newer_agent, note_new_containers, with_notes
 from bootstrap.core.plan.refusals import find_refusals
 from bootstrap.core.plan.summary import summarize_up
@@ -99,10 +100,12 @@ def plan_up(
     exposures = refuse_exposure_by_hosts(InventoryFacts.of_plan(cluster, control, listed.view or Silence(), plan))
     plan = replace(plan, refusals=(*plan.refusals, *exposures))
     if previews:
-        plan = with_origins(plan, cluster, listed.view)  # where each release comes from
         survey = DataSurvey.of(cluster, provider, control, listed.view, listed.instances)
+        plan = with_unnamed(plan, listed, survey)  # stacks that have data in anonymous volumes
+        plan = with_origins(plan, cluster, listed.view)  # where each release comes from
         plan, survey = plan_image_volumes(plan, survey, say, pulls=pulls)  # a volume for each `VOLUME` of an image
         plan = with_previews(plan, cluster, provider, say)  # the changes of each service
+        plan, survey = plan_naming(plan, survey)  # the files that move into image volumes
         plan = with_host_names(plan, survey)  # refusals and notes for constraints that name a wrong host
         plan = with_homes(plan, survey)  # which machine keeps each volume, and refusals if data would be lost
         plan = with_migrations(plan, survey)

@@ -106,6 +106,15 @@ class DataSwarm(Swarm):
                 found[task["Name"]] = paths
         return found
 
+    def name_volume(self, key, request):
+        """A node's `name-volume`. The task goes on to use the same files."""
+        own = (task for task in self.containers.values() if (task["NodeID"], task["Name"]) == (key, request["service"]))
+        (volume,) = (task["Anonymous"][request["path"]] for task in own)
+        present = self.volumes[key].get(request["volume"], Volume())
+        assert present is volume or present.read_state() == "empty"
+        self.volumes[key][request["volume"]] = volume
+        return present is not volume
+
     def list_written(self, key):
         """The answer of a node's `list-written`. A volume's `rows` are written, and its `files` are from the image."""
         found = {}

@@ -67,9 +67,9 @@ class Node:
     def info(self):
         return {"Swarm": {"RemoteManagers": [{"NodeID": node, "Addr": f"{host}:2377"} for node, host in self.managers]}}
 
-    def labelled(self, _kind, _label):
+    def labelled(self, kind, _label):
         """No stack has a record."""
-        return []
+        return [own for own in self.containers.values() if own["State"] == "running" and kind == "containers/json"]
 
     def request(self, method, path, filters="{}", **_):
         self.requests.append(path)

@@ -82,6 +82,21 @@ def test_only_the_unwritten_volumes_of_former_images_are_removed(node):
     assert node.volumes.keys() == before - {former}
 
 
+@pytest.mark.parametrize(("task", "is_removed"), [("web.node7.x", True), ("web.1.x", False)])
+def test_a_written_volume_goes_only_if_a_global_service_runs_with_its_successor(node, task, is_removed):
+    former, present = (f"shop_anonymous.web.files{mark_image(image)}" for image in "ab")
+    other = f"shop_anonymous.api.files{mark_image('a')}"
+    for name in (former, other):
+        add_volume(node, name, is_written=True)
+    node.services = {"web": "shop:b"}
+    node.deploy("web", "b", Mounts=[{"Name": present}, {"Type": "bind"}])
+    for container in node.containers.values():
+        container["Labels"] |= {"com.docker.swarm.node.id": "node7", "com.docker.swarm.task.name": task}
+    node.keeper.tick()
+
+    assert node.volumes.keys() == ({other} if is_removed else {other, former})
+
+
 def test_the_longest_unused_image_goes_first_and_previous_versions_last(node):
     deploy(node, "rare", *"ab")
     deploy(node, "removed", *"cd")

@@ -287,14 +287,17 @@ class Runner(FakeRunner):
                 pulled = {image: world.registry.get(image.partition("@")[0], []) for image in document["images"]}
                 present |= {image: paths for image, paths in pulled.items() if paths is not None}
             return {"images": {image: present[image] for image in document["images"] if image in present}}
-        if verb == "list-written":
-            return {"volumes": world.swarm.list_written(world.nodes[self.hostname]["id"])}
         if verb == "read-states":
             volumes = world.storage[world.attached[world.machines[self.hostname].id]]
             states = [volumes.get(source, Volume()).read_state(below) for source, below in document["locations"]]
             return {"states": states}
-        if verb == "list-anonymous":
-            return {"services": world.swarm.list_anonymous(world.nodes[self.hostname]["id"])}
+        of_node = {
+            "list-written": lambda key: {"volumes": world.swarm.list_written(key)},
+            "list-anonymous": lambda key: {"services": world.swarm.list_anonymous(key)},
+            "name-volume": lambda key: {"named": world.swarm.name_volume(key, document)},
+        }
+        if verb in of_node:
+            return of_node[verb](world.nodes[self.hostname]["id"])
         if verb == "remove" and rest[0] in world.swarm.members:
             world.mark(rest[0], "drain", {})
             world.remove(rest[0])

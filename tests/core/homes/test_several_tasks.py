@@ -66,15 +66,14 @@ def test_roll_replaces_all_nodes_that_had_written_when_it_began(shop):
 
 
 @pytest.mark.usefixtures("_global")
-def test_a_global_service_with_several_copies_follows_its_tag_and_leaves_no_more_volumes(shop):
-    before = set(shop.volumes(WEB_1))
+def test_a_global_service_with_several_copies_follows_its_tag_and_keeps_named_volumes(shop):
     for digest in ("sha256:1", "sha256:2"):
         write(shop, WEB_1, WEB_2)
         shop.swarm.digests["own:1"] = digest
         release(shop, shop=project(deploy=GLOBAL))
         assert shop.swarm.find_service(APP)["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].endswith(digest)
 
-    assert (set(shop.volumes(WEB_1)), shop.run("plan")["changes"]) == (before, [])
+    assert (bool(list_mounts(shop)["/files"]), shop.run("plan")["changes"]) == (True, [])
 
 
 @pytest.mark.parametrize(("writers", "is_refused"), [([WEB_1], True), ([WEB_2], False), ([WEB_1, WEB_2], False)])

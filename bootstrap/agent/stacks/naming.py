@@ -1,0 +1,59 @@
+"""Move the files of an anonymous volume into a named one, while its container runs.
+
+The folder is renamed, not copied. The container's mount follows it, so no write is lost before the next task starts.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import Any
+
+from bootstrap.agent.context import Context
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.files import read_file, replace_file
+from bootstrap.agent.protocol.answers import Done
+from bootstrap.agent.protocol.names import SERVICE_LABEL
+from bootstrap.agent.protocol.requests import VolumeName
+from bootstrap.agent.reports.copies import ANONYMOUS, read_birth
+
+# The only file that stays behind, with the new name. So the anonymous volume counts as data until its task has ended.
+_MOVED = "moved-by-bootstrap"
+
+
+def name_volume(context: Context, request: VolumeName) -> Done:
+    """Raises AgentError, and moves nothing, if the service has no such volume here or the named one has files."""
+    container, old = _find_anonymous(context, request)
+    name = request["volume"]
+    if read_file(os.path.join(old, _MOVED)) == name:
+        return {"named": False}
+    labels = {"com.docker.stack.namespace": request["stack"]}
+    created = context.engine.request("POST", "/volumes/create", {"Name": name, "Labels": labels})
+    new = context.paths.at(created["Mountpoint"])
+    try:
+        os.rename(old, new)  # replaces only an empty folder
+    except OSError as error:
+        what = f"cannot move the files in {request['path']} to volume {name}: {error.strerror}"
+        fix = (
+            f"save them if you need them, and add --give-up {request['service']}:anonymous to use that volume as it is"
+        )
+        raise AgentError(what, where=f"service {request['service']}", fix=fix, code="data_guard") from error
+    replace_file(os.path.join(old, _MOVED), name)
+    birth = read_birth(container).created
+    os.utime(os.path.dirname(new), (birth, birth))  # for `read_creation`: the files still count as written
+    return {"named": True}
+
+
+def _find_anonymous(context: Context, request: VolumeName) -> tuple[Any, str]:
+    """Return the service's running container, and the folder of its anonymous volume."""
+    found = []
+    for listed in context.engine.labelled("containers/json", f"{SERVICE_LABEL}={request['service']}"):
+        container = context.engine.request("GET", f"/containers/{listed['Id']}/json")
+        for mount in container["Mounts"]:
+            if mount["Destination"] == request["path"] and ANONYMOUS.fullmatch(mount.get("Name") or ""):
+                found.append((container, context.paths.at(mount["Source"])))
+    if len(found) != 1:
+        where = f"service {request['service']}"
+        raise AgentError(
+            "its tasks have changed", where=where, fix="run the same command again", code="change_in_flight"
+        )
+    return found[0]

@@ -1,0 +1,30 @@
+"""The step of a deployment that gives an anonymous volume a name."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from bootstrap.agent.protocol import verbs
+from bootstrap.agent.protocol.requests import VolumeName
+from bootstrap.model.resource import FieldChange
+from bootstrap.remote.agent import Agent
+
+UNNAMED = FieldChange("volumes", None, None, "get names")  # marks the change of a stack until its namings are known
+_TIMEOUT = 30.0  # seconds
+
+
+class Naming(NamedTuple):
+    """Moves the files that a service has in an anonymous volume at `path` into `volume`, on the machine `instance`."""
+
+    service: str
+    path: str
+    volume: str
+    instance: str
+    agent: Agent
+
+    def describe(self) -> FieldChange:
+        return FieldChange(self.volume, None, None, f"gets the files in {self.path} of {self.service}, which restarts")
+
+    def apply(self, stack: str) -> None:
+        request = VolumeName(stack=stack, service=self.service, path=self.path, volume=self.volume)
+        self.agent.call(verbs.NAME_VOLUME, document=request, timeout=_TIMEOUT)

@@ -1,0 +1,58 @@
+"""Version 0.6 has deployed services that write to a `VOLUME`. After one `up`, a crash no longer empties it."""
+
+import json
+
+import pytest
+
+from tests.compatibility.releases import extract_release
+from tests.e2e.face import Face, eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+
+IMAGE = """\
+#!/bin/sh
+programs=$(which sh sleep cat)
+tar -chf - $programs $(ldd $programs | sed '/:$/d' | grep -o '/[^ :]*lib[^ ]*' | sort -u) | docker import -c 'VOLUME /data' - localhost:1/app:1
+"""
+INVENTORY = """\
+version: {version}
+cluster: older-anonymous
+provider: local
+managers: {{count: 1, availability: active}}
+pools: {{web: {{count: 1}}}}
+hooks: {{pre_join: [image.sh]}}
+stacks: {{plain: compose.yml, project: {{files: [compose.yml], compose: true}}}}
+"""
+# Each task writes `start`, then rows for as long as it runs, and `end` when it is stopped.
+SCRIPT = "trap 'echo end >>/data/rows; exit' TERM; echo start >>/data/rows; while :; do echo row >>/data/rows; sleep 0.2; done"
+SERVICE = {"image": "localhost:1/app:1", "command": ["sh", "-c", SCRIPT], "deploy": {"endpoint_mode": "dnsrr"}}
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_files_of_an_anonymous_volume_get_a_name(tmp_path, version):
+    face = Face(tmp_path / "cluster.yml")
+    (tmp_path / "release").mkdir()
+    released = extract_release("0.6", tmp_path / "release")
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"app": SERVICE}}))
+    (tmp_path / "image.sh").write_text(IMAGE)
+    face.file.write_text(INVENTORY.format(version=version))
+
+    def read_events(service):
+        rows = face.run("ssh", str(face.file), "--service", service, "--", "cat", "/data/rows", code=None).stdout
+        return [row for row in rows.split() if row != "row"]
+
+    try:
+        face.run("up", str(face.file), "--yes", env=released)
+        eventually("the nodes report the files", lambda: json.dumps(face.plan()).count("gets the files") == 2)
+        face.up()
+        assert [read_events(f"{stack}_app") for stack in ("plain", "project")] == [["start", "end", "start"]] * 2
+        assert face.plan()["changes"] == []
+
+        homes = face.status()["homes"]
+        assert len(homes) == 2
+        for node in {home["node"] for home in homes}:  # swarm deletes an anonymous volume with its container
+            face.ssh(node, "sh", "-c", "docker rm -f -v $(docker ps -a -q -f name=_app)")
+        for service in ("plain_app", "project_app"):
+            eventually("it restarts", lambda own=service: read_events(own) == ["start", "end", "start", "start"])
+    finally:
+        face.run("down", str(face.file), "--yes", "--purge", code=None)
