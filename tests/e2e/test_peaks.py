@@ -45,7 +45,7 @@ def test_the_peak_of_the_guide_a_roll_and_a_failed_worker_wait_for_no_boot(tmp_p
             (manager,) = peaks.list_workers("peak", "managers")
             before = {host.hostname for host in peaks.list_workers("peak", "web")}
             printed = typed(f"cd {tmp_path}\n{VISIT}{peak}", env, local=True)
-            assert (len(before), len(list_nodes(manager)), set(list_nodes(manager))) == (2, 6, before)
+            assert (len(before), len(list_nodes(manager)), set(list_nodes(manager))) == (2, 6, before), printed
             assert re.search(r"scale web=3 .*`autoscale.spare`", " ".join(printed.split()))
             assert set((tmp_path / "answers").read_text().split()) == {"Hello"}
 

@@ -7,7 +7,7 @@ placeholders is what fills a new machine with the pool's own tasks, the largest 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 
 from bootstrap.agent.protocol.control import count_spare_machines
 from bootstrap.agent.protocol.names import LABEL_POOL
@@ -18,18 +18,20 @@ from .workload import Need, Room, State
 _MANY = 1 << 20  # more tasks than any machine holds
 
 
-def list_placeholders(state: State, pool: Pool, spare: str, replicated: Container[str]) -> dict[Need, int]:
+def list_placeholders(state: State, pool: Pool, spare: str, replicated: Mapping[str, Need]) -> dict[Need, int]:
     """Return the placeholders for a `spare` such as `2` or `25%`, with their numbers. They fit only in this pool.
 
-    `replicated` has the IDs of the services that a peak can enlarge. If none of them has a task with reservations in the
-    pool, each placeholder stands for one node.
+    `replicated` has, by ID, what a new task would need of each service that a peak can enlarge. The present tasks can
+    differ: a rescheduled one keeps the constraint that has excluded its former node. If none of these services has
+    reservations and a task in the pool, each placeholder stands for one node.
     """
     nodes = [node for node, room in state.rooms.items() if room.pool == pool.name]
-    tasks: Counter[Need] = Counter()
+    counts: Counter[str] = Counter()  # of tasks, by service
     for node in nodes:
-        tasks.update(state.movable.get(node, {}))
-    tasks.subtract(need for node, need in state.doubled if node in nodes)
-    tasks = Counter({need: count for need, count in tasks.items() if need.amounts and need.service in replicated})
+        for need, count in state.movable.get(node, {}).items():
+            counts[need.service] += count
+    counts.subtract(need.service for node, need in state.doubled if node in nodes)
+    tasks = {need: counts[key] for key, need in replicated.items() if need.amounts and counts[key]}
     machine = simulate_machine(pool, state.everywhere)
     if not machine.known and nodes:  # the machine type has changed, and only the present nodes have a known size
         machine = _copy_emptied(state, nodes[0])

@@ -27,6 +27,7 @@ from bootstrap.agent.metadata import GONE, Machine
 from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.reports.volumes import read_volumes
+from bootstrap.agent.stacks.transitions import as_deployed
 from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.services import Service, list_services
 
@@ -250,5 +251,8 @@ def _add_placeholders(pool: Pool, control: Control, state: State, services: list
     spare = control["pools"][pool.name]["scale"].get("spare")
     if not spare:
         return pool
-    replicated = {service.id for service in services if service.mode == "Replicated" and not service.is_own_job}
+    replicated = {}
+    for service in services:
+        if service.mode == "Replicated" and not service.is_own_job:
+            replicated[service.id] = workload.read_service_need(as_deployed(service))
     return pool._replace(placeholders=list_placeholders(state, pool, spare, replicated))

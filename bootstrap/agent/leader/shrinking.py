@@ -78,6 +78,8 @@ class Shrinking:
                 continue
             if leaving:
                 leaving = leaving[: min(surplus[pool.name], MAX_REMOVALS)]
+                if pool.placeholders:  # `grow` places them in another order than `find_spare`, and must agree
+                    leaving = spare.choose_fitting(state, leaving, [], gone, pool.placeholders)
                 reason_template = "no tasks on {}"
             elif not list_waiting_for(state, pool):
                 batch = _choose_batch(view, pool, due, surplus[pool.name])

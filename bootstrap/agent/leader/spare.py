@@ -159,7 +159,7 @@ def choose_fitting(
     for leaving in choices:
         tasks: Counter[Need] = Counter()
         for node in leaving:
-            tasks.update(state.movable[node])
+            tasks.update(state.movable.get(node, {}))
         gone = set(leaving)
         rooms = [room for node, room in state.rooms.items() if node not in gone and node not in idle]
         if _fit_in_any_order(tasks, rooms, placeholders, lacking):

@@ -16,7 +16,9 @@ def describe(nodes, running, spare="1", **more):
         raw["Spec"]["Labels"][LABEL_POOL] = "web"
     state = read_state([*listed, node("other", memory=0.9)], running, [service("web"), service("db"), service("job")])
     web = pool(size=nodes)._replace(facts={**LABELS, f"node.labels.{LABEL_POOL}": "web"})._replace(**more)
-    return state, web._replace(placeholders=list_placeholders(state, web, spare, {"WEB", "DB"}))
+    needs = {need.service: need._replace(constraints=()) for load in state.movable.values() for need in load}
+    needs.pop("JOB", None)
+    return state, web._replace(placeholders=list_placeholders(state, web, spare, needs))
 
 
 def find_size(*given, **more):
@@ -48,6 +50,11 @@ def test_the_rest_of_a_machine_is_kept_for_smaller_tasks():
 def test_the_room_of_another_pool_does_not_count():
     assert find_size(1, [], "2") == 2
     assert find_size(2, [*tasks("web", 8, "n1", memory=0.5), *tasks("web", 1, "n2", memory=0.5)]) == 3
+
+
+def test_the_constraint_that_a_rescheduled_task_has_kept_hides_no_room():
+    running = [*tasks("web", 2, "n1", memory=1), *tasks("web", 2, "n2", memory=1, Constraints=["node.id!=n1"])]
+    assert find_size(2, running) == 2
 
 
 def test_a_job_needs_no_room_for_a_second_one():
