@@ -55,6 +55,4 @@ def _has_homeless_places(service: Service, *, gets_homes: bool) -> bool:
     """Return whether the service leaves data on each node that it has used, in a folder or in a volume without a home."""
     user = describe_user(service)
     has_volumes = any(kind in ON_NODE for kind in user["mounts"].values())
-    # No report says which folders of a global service have files, or whether other nodes have the same ones.
-    folders = list_folders({**user, "is_global": False})
-    return bool(folders) or (has_volumes and not (user["is_global"] or gets_homes))
+    return bool(list_folders(user)) or (has_volumes and not (user["is_global"] or gets_homes))

@@ -24,6 +24,7 @@ LONG = AFTER + 60  # seconds in which a worker that may be replaced is replaced
 HUNG = "i-02"
 VOLUME = {"Type": "volume", "Source": "files", "Target": "/files"}
 FOLDER = {"Type": "bind", "Source": "/srv/files", "Target": "/files"}
+DATABASE_FOLDER = {**FOLDER, "Target": "/var/lib/postgresql/data"}
 
 
 class Fleet:
@@ -295,8 +296,7 @@ WITH_DATA = {
     "volume without a home": {"instances": PAIR, "mounts": [VOLUME]},
     "folder": {"instances": PAIR, "mounts": [FOLDER]},
     "folder of an ended task": {"instances": [HUNG], "mounts": [FOLDER], "state": "shutdown"},
-    "folder of a global service": {"instances": [HUNG], "mounts": [FOLDER], "is_global": True},
-    "one of its folders": {"instances": PAIR, "mounts": [FOLDER], "is_global": True},
+    "folder of a global database": {"instances": PAIR, "mounts": [DATABASE_FOLDER], "is_global": True},
     "anonymous volume of an ended task": {"instances": [HUNG], "state": "failed", "volumes": {}},
     "only copy of an ended task": {"instances": [HUNG], "mounts": [VOLUME], "is_global": True, "state": "failed"},
     "only copy": {"instances": PAIR, "mounts": [VOLUME], "is_global": True, "volumes_written": {"files": "app"}},
@@ -305,8 +305,10 @@ WITHOUT_DATA = {
     "single task": {"instances": [HUNG]},
     "replicas": {"instances": PAIR, "anonymous": {"app": "/files"}, "volumes": {"app": True}},
     "ended replicas": {"instances": PAIR, "state": "shutdown", "volumes": {}},
-    "folder that is only read": {"instances": [HUNG], "mounts": [{**FOLDER, "ReadOnly": True}], "is_global": True},
-    "temporary folder": {"instances": [HUNG], "mounts": [{**FOLDER, "Target": "/tmp/files"}], "is_global": True},
+    "folder that is only read": {"instances": [HUNG], "mounts": [{**FOLDER, "ReadOnly": True}]},
+    "temporary folder": {"instances": [HUNG], "mounts": [{**FOLDER, "Target": "/tmp/files"}]},
+    "folder of a global service": {"instances": [HUNG], "mounts": [FOLDER], "is_global": True},
+    "one of its folders": {"instances": PAIR, "mounts": [FOLDER], "is_global": True},
     "unwritten copy": {"instances": PAIR, "mounts": [VOLUME], "is_global": True},
 }
 
