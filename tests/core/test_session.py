@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import itertools
+import threading
 from collections.abc import Collection, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -8,12 +9,13 @@ from typing import Any, ClassVar
 
 import pytest
 
-from bootstrap.core.events import ChangeSkipped, NodeProgress, Notice
+from bootstrap.core.events import ChangeFailed, ChangeSkipped, NodeProgress, Notice
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun
 from bootstrap.model.cluster import Cluster, Network, Size, Stack
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
+from bootstrap.swarm.node import Node
 from tests.fakes.clock import FakeClock
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.provider import FakeProvider, World
@@ -215,9 +217,12 @@ def test_the_leader_is_the_last_manager_that_is_removed(number: int) -> None:
     assert removed == [going[1 - number], going[number]]
 
 
-@pytest.mark.parametrize("parallel", [1, 2, 8])
-def test_a_leaving_manager_does_not_remove_itself(parallel: int) -> None:
-    """If only a manager that must leave responds, it is not asked to remove itself, and its machine stays."""
+@pytest.mark.parametrize(("parallel", "slow"), [(1, ""), (2, ""), (8, ""), (8, "prod-web-3")])
+def test_a_leaving_manager_does_not_remove_itself(parallel: int, slow: str, monkeypatch) -> None:
+    """If only a manager that must leave responds, it is not asked to remove itself, and its machine stays.
+
+    Nothing begins after the refusal. So a `slow` node, whose removal ends later, keeps its machine until the next run.
+    """
     world = World()
     recorded = {"prod-pool-web": 6}
     pools = pool("web", Size(1, 6, 1))
@@ -227,16 +232,35 @@ def test_a_leaving_manager_does_not_remove_itself(parallel: int) -> None:
     going = {change.resource.name for change in smaller.plan_up().changes if change.resource.kind == "node"}
     world.mute = set(world.machines) - going
     world.target = 3
+    refused = threading.Event()
+    skipped = set()
+    delete = Node.delete
 
+    def delete_slowly(node: Node) -> None:
+        assert node.name != slow or refused.wait(60)
+        delete(node)
+
+    def apply() -> None:
+        for event in smaller.apply(smaller.plan_up(), parallel=parallel):
+            if isinstance(event, ChangeFailed):
+                refused.set()
+            elif isinstance(event, ChangeSkipped) and event.change.resource.kind == "host":
+                skipped.add(event.change.resource.name)
+
+    monkeypatch.setattr(Node, "delete", delete_slowly)
     with pytest.raises(FailedTogether) as caught:
-        list(smaller.apply(smaller.plan_up(), parallel=parallel))
+        apply()
 
     (error,) = caught.value.errors
+    members = {one["hostname"] for one in world.nodes.values()}
     assert "no other manager is available" in error.what
-    assert world.mute | {error.where} <= set(world.machines)
-    assert {one["hostname"] for one in world.nodes.values()} == set(world.machines)
-    if parallel == 8:  # with fewer hands not all had begun when it was refused, and nothing is begun after that
-        assert set(world.machines) == world.mute | {error.where}
+    assert world.mute | {error.where} <= members <= set(world.machines)
+    assert set(world.machines) == world.mute | skipped
+    assert not slow or slow in skipped - members
+    staying = world.mute
+    world.mute = set()
+    up(smaller)
+    assert {one["hostname"] for one in world.nodes.values()} == set(world.machines) == staying
 
 
 def test_a_refused_removal_keeps_the_machine() -> None:
