@@ -14,8 +14,9 @@ about the cluster. The checks are the functions imported from `health`, and each
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from types import MappingProxyType
 from typing import NamedTuple
 
 from bootstrap.agent.health import (
@@ -35,11 +36,12 @@ from bootstrap.agent.health import (
 )
 from bootstrap.agent.health.advice import advise
 from bootstrap.agent.health.alerts import find_failed_deliveries
-from bootstrap.agent.health.boots import HOOK_FAILED
+from bootstrap.agent.health.boots import BOOT_FAILED, HOOK_FAILED
 from bootstrap.agent.health.https import HttpsSurvey, name_entries
 from bootstrap.agent.health.loops import find_stalled_loops
 from bootstrap.agent.health.nodes import flapping
 from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.pool_sizes import check_size
 from bootstrap.agent.health.services import find_service_problems
 from bootstrap.agent.health.status import find_problems
 from bootstrap.agent.health.swarm import missing_control
@@ -47,6 +49,8 @@ from bootstrap.agent.protocol.answers import HttpsState, ServiceSummary
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.report import Failure
 from bootstrap.agent.protocol.status import ProblemEntry
+
+from .stored import PoolMember
 
 HTTPS = "https/"  # the scope of what the certificate service reports; no hostname has a slash
 SNAPSHOTS = "snapshots/"  # the scope of what the cloud says about snapshots
@@ -103,6 +107,7 @@ class Concern(NamedTuple):
     entries: list[ProblemEntry]
     cause: str = ""
     milder: str = ""  # if the subject is "KEY (grave)": the plain subject KEY; see `group`
+    member: PoolMember | None = None  # the machine that is out of service, or that fails to boot
 
     @property
     def is_absence(self) -> bool:
@@ -128,6 +133,13 @@ class Concerns(NamedTuple):
     by_subject: dict[str, Concern]
     unseen: frozenset[str] = frozenset()
     partial: bool = False
+    short_pools: Mapping[str, frozenset[str]] = MappingProxyType({})  # by pool that lacks nodes: the names that it has
+
+    def lacks_successor(self, member: PoolMember | None) -> bool:
+        """Return whether this machine is no node, and its pool has not got another one yet."""
+        if member is None or member["pool"] not in self.short_pools:
+            return False
+        return member["hostname"] not in self.short_pools[member["pool"]]
 
 
 def find_all(
@@ -163,7 +175,25 @@ def find_all(
     if snapshots is None:
         unseen.add(SNAPSHOTS)
     # `facts.unlisted` has the zones whose machines the provider does not list at the moment.
-    return Concerns(group(facts, scoped), frozenset(unseen), partial=bool(facts.unlisted))
+    return Concerns(group(facts, scoped), frozenset(unseen), bool(facts.unlisted), _find_short_pools(facts))
+
+
+def _find_short_pools(facts: Facts) -> dict[str, frozenset[str]]:
+    short = {}
+    for pool in facts.sizes:
+        problem = check_size(facts, pool)
+        if problem and problem.code == "pool_short":
+            short[pool] = frozenset(node["hostname"] for node in facts.nodes if node["instance"])
+    return short
+
+
+def _find_member(facts: Facts, problem: Problem) -> PoolMember | None:
+    """Return the machine whose problem would also end if it were only deleted."""
+    if problem.code not in ABSENCE_CODES and problem.code not in (BOOT_FAILED, HOOK_FAILED):
+        return None
+    pools = {machine.hostname: machine.pool for machine in facts.instances}
+    pools.update((node["hostname"], node["pool"]) for node in facts.nodes if node["pool"])
+    return {"hostname": problem.node, "pool": pools[problem.node]} if problem.node and problem.node in pools else None
 
 
 def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Concern]:
@@ -184,8 +214,9 @@ def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Conc
         if problem.code in _GRAVE_CODES or problem.key in stopped_services:
             subjects[f"{problem.key} (grave)"] = problem.key
         advised = advise(facts, problem)
+        member = _find_member(facts, problem)
         for subject, milder in subjects.items():
-            concern = found.setdefault(subject, Concern(problem.code, scope, [], problem.cause, milder))
+            concern = found.setdefault(subject, Concern(problem.code, scope, [], problem.cause, milder, member))
             if advised["needs_action"]:
                 fix = advised["fix"].replace(" FILE", f" {facts.outline.file}")
                 concern.entries.append({**problem.as_json(), "fix": fix})

@@ -99,10 +99,13 @@ class Tracker:
 
         A subject without a problem only counts as absent if its *scope*, the source that would report the problem, has
         answered. `concerns.unseen` has the scopes that have not; with `concerns.partial`, any problem may be missing.
+        The problem of a machine that is gone lasts until its pool has a successor.
         """
         scopes = {}  # by subject
+        members = {}
         for incident in ledger["incidents"]:
             scopes.update(incident["subjects"])
+            members.update(incident.get("members", {}))
         tracked = _list_known(ledger)
         for subject, sighting in list(self._sightings.items()):
             concern = concerns.by_subject.get(subject)
@@ -113,7 +116,8 @@ class Tracker:
                 sighting.calm += elapsed
                 if sighting.calm >= self._clear_delay:
                     sighting.urgent = 0.0
-            if concern or concerns.partial or scopes.get(subject) in concerns.unseen:
+            is_unseen = concerns.partial or scopes.get(subject) in concerns.unseen
+            if concern or is_unseen or concerns.lacks_successor(members.get(subject)):
                 sighting.absent = 0.0
             else:
                 sighting.absent += elapsed
@@ -202,6 +206,7 @@ class Tracker:
                 "since": min(self._sightings[subject].since for subject in new),
                 "sent": now,
                 "subjects": {subject: concern.scope for subject, concern in new.items()},
+                "members": {subject: concern.member for subject, concern in new.items() if concern.member},
                 "held": {},
                 "absences": [subject for subject, concern in new.items() if concern.is_absence],
                 "lines": dict(lines[:MAX_ENTRIES]),

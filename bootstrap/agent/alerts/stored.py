@@ -23,7 +23,18 @@ if TYPE_CHECKING:
     from bootstrap.agent.protocol.status import ProblemEntry
 
 
-class Incident(TypedDict):
+class PoolMember(TypedDict):
+    """A machine that its pool needs."""
+
+    hostname: str
+    pool: str
+
+
+class _OptionalInIncident(TypedDict, total=False):
+    members: dict[str, PoolMember]  # subject -> its machine, for the problems that a deletion alone does not end
+
+
+class Incident(_OptionalInIncident):
     """The problems that one message has announced. They get one all-clear, when the last of them has ended."""
 
     since: float  # the Unix time at which the first problem was seen

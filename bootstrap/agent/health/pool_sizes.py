@@ -40,6 +40,7 @@ from bootstrap.agent.health.observed import Instance
 from bootstrap.agent.protocol.control import NO_CONTROL
 from bootstrap.agent.protocol.outline import MANAGERS, Role
 from bootstrap.agent.protocol.status import NodeStatus
+from bootstrap.agent.protocol.text import format_stamp
 
 
 def sizes(facts: Facts) -> Iterator[Problem]:
@@ -111,9 +112,11 @@ def _time_to_resize(facts: Facts, name: str) -> Passing:
     control = facts.control or NO_CONTROL
     if pool is None or name not in control["pools"] or facts.outline.by_hosts:  # on ssh, no group starts machines
         return DURING_RUN
-    after_scaling = grace(UPKEEP_TIME, facts.age(control["scaled"].get(name, {}).get("at")))
+    repair = control["repairs"].get(name)
+    # A repair removes the node at once, and its successor is listed only later.
+    repair_age = facts.age(format_stamp(repair["at"])) if repair and not repair["error"] else None
     if not facts.outline.on_cloud:
-        return after_scaling
+        return grace(UPKEEP_TIME, repair_age, facts.age(control["scaled"].get(name, {}).get("at")))
     # The wanted size of an autoscaled pool is read from its group, so the group is already working towards it. If the
     # cloud cannot reach that size, it names a reason, which `_describe_shortage` reports instead.
     if pool.size.minimum < pool.size.maximum:
@@ -121,7 +124,7 @@ def _time_to_resize(facts: Facts, name: str) -> Passing:
     # A fixed pool has some time to replace a machine that has just disappeared.
     without_machine = (node for node in facts.nodes if node["pool"] == name and not node["instance"])
     ages = [0.0 if node["state"] == "ready" else facts.node_age(node) for node in without_machine]
-    return grace(UPKEEP_TIME, *ages)
+    return grace(UPKEEP_TIME, repair_age, *ages)
 
 
 def _describe_shortage(facts: Facts, pool: str, have: int, wanted: int) -> Problem:

@@ -217,3 +217,57 @@ def test_on_hosts_an_election_is_no_lost_quorum_and_the_advice_names_this_manage
     cloud.clock.sleep(DAY)
     assert find(ELECTION_TIME - 1) == []
     assert "bootstrap logs prod.yml m1" in find(ELECTION_TIME)[0]["fix"]
+
+
+def repair(cloud, instance):
+    """The leader has the machine deleted, and removes its node."""
+    now = int(cloud.clock.wall())
+    cloud.control["repairs"]["web"] = {"began": now, "at": now, "failed": 0, "error": "", "is_denied": False}
+    cloud.nodes.pop(instance, None)
+    del cloud.listed[instance]
+
+
+def hang(cloud):
+    cloud.nodes["w1"] |= {"state": "down", "changed_at": cloud.stamp()}
+    assert cloud.run(900) == ["node_not_ready"]
+
+
+@pytest.mark.parametrize(("instance", "hostname"), [("w3", "w3"), ("w3", "w1"), ("w1", "w1")])
+def test_a_repair_asks_for_nothing_and_is_resolved_when_the_successor_has_joined(instance, hostname):
+    cloud = Cloud(after=30)
+    hang(cloud)
+    repair(cloud, "w1")
+    assert cloud.run(120) == []
+    cloud.tracker = Tracker(30)  # of a new leader
+    cloud.start(instance, hostname)
+    assert cloud.run(300) == []
+    cloud.join(instance)
+    assert cloud.run(1200) == ["ended", *REPLACED]
+
+
+def test_a_repair_without_a_successor_is_a_problem_and_gets_no_all_clear():
+    cloud = Cloud(after=30)
+    hang(cloud)
+    repair(cloud, "w1")
+    assert cloud.run(1200) == ["pool_short"]
+
+
+def test_a_failed_boot_is_not_resolved_by_the_deletion_of_its_machine():
+    cloud = Cloud(after=30)
+    cloud.read_console = lambda machine: "bootstrap-boot: engine failed since 1\n" * (machine.instance == "w2")
+    del cloud.nodes["w2"]
+    cloud.start("w2")
+    assert cloud.run(300) == ["boot_failed"]
+    repair(cloud, "w2")
+    cloud.start("w3")
+    assert cloud.run(300) == []
+    cloud.join("w3")
+    assert "ended" in cloud.run(300)
+
+
+def test_a_node_that_returns_gets_its_all_clear_while_its_pool_lacks_another_one():
+    cloud = Cloud(SCALED, after=30)
+    hang(cloud)
+    cloud.desired = 3
+    cloud.nodes["w1"]["state"] = "ready"
+    assert cloud.run(120) == ["ended"]
