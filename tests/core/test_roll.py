@@ -403,8 +403,8 @@ def test_a_machine_that_fails_after_the_check_gets_time_to_recover(monkeypatch: 
     manager = world.nodes["prod-managers-c-1"]
     states = iter([{"state": "down", "reachability": "unreachable"}, {"state": "ready", "reachability": "reachable"}])
 
-    def wait_then_change(session: Session, timeout: float) -> Iterator[Event]:
-        yield from wait(session, timeout) if manager["state"] == "ready" else ()
+    def wait_then_change(session: Session, timeout: float, seen) -> Iterator[Event]:
+        yield from wait(session, timeout, seen) if manager["state"] == "ready" else ()
         manager.update(next(states, {}))
 
     monkeypatch.setattr(Session, "wait_healthy", wait_then_change)
@@ -460,3 +460,22 @@ def test_a_killed_run_is_continued(step: str, time: int) -> None:
     assert len(world.machines) == len(world.nodes) == 5
     assert one.status()["healthy"]
     assert actions(one) == []
+
+
+def test_an_outdated_machine_that_goes_down_during_the_wait_is_replaced_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run keeps the leader from repairing it, so waiting for health would never succeed."""
+    one, world = formed(1, web=Size.of(2))
+    outdate(world)
+    wait = Session.wait_healthy
+    working = [world.nodes["prod-web-2"]]
+
+    def hang_then_wait(session: Session, timeout: float, seen) -> Iterator[Event]:
+        if working:
+            working.pop()["state"] = "down"
+        return wait(session, timeout, seen)
+
+    monkeypatch.setattr(Session, "wait_healthy", hang_then_wait)
+    steps = [text for text in done(one, "web") if text.startswith("replacing")]
+
+    assert [text.partition(";")[0] for text in steps] == ["replacing prod-web-2", "replacing prod-web-1"]
+    assert one.clock.now() < 120

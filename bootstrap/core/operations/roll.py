@@ -10,9 +10,10 @@ more. `reach` only marks a point at which tests can interrupt the command.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence, Set
 from dataclasses import replace
 
+from bootstrap.agent.protocol.status import Status
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event, Notice
 from bootstrap.core.lost_control import refuse_lost_control
@@ -60,7 +61,7 @@ def roll(session: Session, pool: str | None, *, parallel: int, renewer: Renewer 
         history.record_found(left)
         broken = frozenset(member.name for member in left if not member.works)
         if health.must_wait(broken):
-            yield from health.wait(session, broken)
+            yield from health.wait(session, broken, {member.name for member in left})
             continue  # the leader may be another one now, or another machine may have failed
         renewer.check(session, left, pool)  # in each round: the first new machine shows which engine its image contains
         step = next_step(left, _batches(session), first=first)
@@ -97,22 +98,47 @@ def _renew_step(
     return done
 
 
+class _MachineLostError(Exception):
+    """An outdated machine has gone down during a wait."""
+
+
 class _HealthGate:
     """Waits for health before a step. `broken` has the hostnames of the outdated machines that do not work."""
 
     def __init__(self) -> None:
         self._is_healthy = False  # whether the last wait has seen a healthy cluster
         self._waited_for = frozenset[str]()  # the broken machines that have had their time to recover
+        self._lost = set[str]()  # those that have ended a wait; each does so once, so that a flapping one times out
 
     def must_wait(self, broken: frozenset[str]) -> bool:
         if broken:
             return not broken <= self._waited_for
         return not self._is_healthy
 
-    def wait(self, session: Session, broken: frozenset[str]) -> Iterator[Event]:
-        """Wait once. BootstrapError if no outdated machine is broken and the cluster does not become healthy."""
-        self._is_healthy = yield from _wait_healthy(session, broken=bool(broken))
+    def wait(self, session: Session, broken: frozenset[str], outdated: Set[str]) -> Iterator[Event]:
+        """Wait once until the cluster is healthy. With `broken` machines, the wait is short, and its timeout is no error.
+
+        Otherwise the timeout raises BootstrapError. That wait also ends if an `outdated` machine goes down: the leader
+        repairs nothing during the run, so only the run itself can replace it.
+        """
+
+        def check(status: Status) -> None:
+            down = {node["hostname"] for node in status["nodes"] if node["state"] == "down"}
+            if not broken and (lost := down.intersection(outdated) - self._lost):
+                self._lost |= lost
+                raise _MachineLostError
+
+        limit = BROKEN_MACHINE_GRACE if broken else healthy_timeout(session.cluster, session.status())
         self._waited_for = broken
+        self._is_healthy = False
+        try:
+            yield from session.wait_healthy(limit, check)
+            self._is_healthy = True
+        except _MachineLostError:
+            return
+        except BootstrapError as error:
+            if error.code != "unhealthy" or not broken:
+                raise
 
 
 class _History:
@@ -144,22 +170,6 @@ class _History:
                 fix=f"run `bootstrap up {file}`, so that new machines follow the inventory",
                 code="still_outdated",
             )
-
-
-def _wait_healthy(session: Session, *, broken: bool) -> Generator[Event, None, bool]:
-    """Wait until the cluster is healthy, and return True.
-
-    If outdated machines are `broken`, the wait is short, and its timeout returns False. Otherwise the timeout raises
-    BootstrapError.
-    """
-    limit = BROKEN_MACHINE_GRACE if broken else healthy_timeout(session.cluster, session.status())
-    try:
-        yield from session.wait_healthy(limit)
-    except BootstrapError as error:
-        if error.code != "unhealthy" or not broken:
-            raise
-        return False
-    return True
 
 
 def _batches(session: Session) -> dict[str, int]:
