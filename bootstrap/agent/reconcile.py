@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from .member.departure import OwnDeparture
 
 _TICK_INTERVAL = 15.0  # seconds
+_HOOK_INTERVAL = 3.0  # seconds between two ticks while the post-join hooks first run, since commands wait for them
 
 
 class Reconciler:
@@ -52,6 +53,7 @@ class Reconciler:
         self._membership = Membership(context, RecentState(context))
         self._arrival = Arrival(context)
         self._post_join = PostJoin(context)
+        self._awaits_hooks = False  # the first attempt of the post-join hooks has not ended
         self._departure: OwnDeparture | None = None
         self._keys_read_at = context.clock.now()
         self.local: this_node.Local | None = None  # as last seen, for the reports
@@ -124,7 +126,7 @@ class Reconciler:
         self._attempts.run(partial(self._arrive, turn.observed))
         self._attempts.run(self._context.metadata.protect)  # keeps containers from using the machine's permissions
         try:
-            return self._maintain(turn.observed)
+            return min(self._maintain(turn.observed), _HOOK_INTERVAL if self._awaits_hooks else _TICK_INTERVAL)
         except RETRYABLE as error:
             self._attempts.log_error("no swarm state available", error)
             return _TICK_INTERVAL / 3
@@ -143,7 +145,8 @@ class Reconciler:
 
     def _arrive(self, observed: Observation) -> None:
         """Start the post-join hooks. Once they have ended, report to the machine's group that the machine is ready."""
-        if self._post_join.run(observed.me, observed.local.node_id):
+        self._awaits_hooks = not self._post_join.run(observed.me, observed.local.node_id)
+        if not self._awaits_hooks:
             self._arrival.report(observed.me)
 
     def _maintain(self, observed: Observation) -> float:

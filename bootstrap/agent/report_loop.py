@@ -22,7 +22,7 @@ from .errors import Attempts
 from .identity import unit as identity
 from .logs import state as logs_state
 from .loops import list_stalled
-from .member import data_disk, failures
+from .member import data_disk, failures, post_join
 from .port_filter import host as port_filter
 from .port_filter import sharing
 from .protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, DiskPart, MachineReport
@@ -157,6 +157,7 @@ class Reporter:
             "anonymous": self._tasks.anonymous,
             "hidden_routes": routes.find_hidden(context.paths),
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
+            "has_due_hooks": post_join.is_due(context, self._node),
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,

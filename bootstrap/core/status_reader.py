@@ -14,17 +14,19 @@ leaves out the problems that must not block the command.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
+from bootstrap.agent.health.advice import advise
 from bootstrap.agent.health.boots import HOOK_FAILED
 from bootstrap.agent.health.homes import LOST
 from bootstrap.agent.health.stacks import SERVICE_CODES
 from bootstrap.agent.health.status import unlisted_machines
-from bootstrap.agent.protocol.status import Status
+from bootstrap.agent.protocol.status import Status, StatusProblem
+from bootstrap.apps.facts import InventoryFacts
 from bootstrap.apps.stacks.releases import without_intended
-from bootstrap.core.health.boots import BootReader
+from bootstrap.core.health.boots import HOOK_RUNNING, BootReader, find_running_hooks
 from bootstrap.core.health.features import When, add_features
 from bootstrap.core.health.status import Cause, CauseCache, Survey, add_causes, find_cause, status_document
 from bootstrap.core.plan.engine_versions import outdated_engines
@@ -133,10 +135,10 @@ class StatusReader:
         survey = Survey(document, instances, sizes, view, control, unlisted, lacking)
         survey = self._add_features(survey, When.ALWAYS, for_wait=for_wait)
         # Ask the machines whose nodes are down for the cause, and add it to their problems.
-        problems = add_causes(survey.facts(self.cluster), self._ask_for_cause, self.now(), self.causes)
-        if for_wait:  # replacing an outdated machine is the cure for its hook, so that must not block `roll`
-            replaceable = {machine.name for machine in outdated}
-            problems = [entry for entry in problems if entry["code"] != HOOK_FAILED or entry["node"] not in replaceable]
+        facts = survey.facts(self.cluster)
+        problems = add_causes(facts, self._ask_for_cause, self.now(), self.causes)
+        if for_wait:
+            problems = _judge_hooks(facts, problems, {machine.name for machine in outdated})
         problems = self.boots.add_output(problems, instances)
         return survey._replace(document={**survey.document, "problems": problems, "healthy": not problems})
 
@@ -159,3 +161,15 @@ class StatusReader:
     def _cluster_with_zones(self) -> Cluster:
         """Return the cluster with its zones. If the inventory names none, the provider determines them."""
         return self.provider.placed() if isinstance(self.provider, ChoosesZones) else self.cluster
+
+
+def _judge_hooks(
+    facts: InventoryFacts, problems: Sequence[StatusProblem], outdated: Collection[str]
+) -> list[StatusProblem]:
+    """Return the problems for a wait, which lasts until the post-join hooks have passed.
+
+    The hooks of `outdated` machines do not count: their cure is a replacement, so they must not block `roll`.
+    """
+    running = [advise(facts, problem) for problem in find_running_hooks(facts)]
+    codes = (HOOK_FAILED, HOOK_RUNNING)
+    return [entry for entry in (*problems, *running) if entry["code"] not in codes or entry["node"] not in outdated]

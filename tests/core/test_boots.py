@@ -1,17 +1,23 @@
 """What `status` and the waits make of a step of a boot that has failed."""
 
+import time
+from dataclasses import replace
+
 import pytest
 
 from bootstrap.agent.protocol.boots import BootFailure
+from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.errors import BootstrapError
-from bootstrap.model.cluster import Size
+from bootstrap.model.cluster import Hook, Hooks, Size
 from bootstrap.model.resource import Outdated
 from bootstrap.remote.runner import Result
-from tests.core.formed import change, ended, formed, waited
+from tests.core.formed import after, change, ended, formed, waited
 from tests.fakes.machine_report import machine_state
 from tests.fakes.provider import FakeProvider, FakeRunner
 
 EARLY = BootFailure("pre-docker.01-ca.sh", 1)
+FAILED_HOOK = machine_state(failed_hook=BootFailure("post-join.01-monitoring.sh", 1).line.strip(), has_due_hooks=True)
+HOOKS = Hooks(post_join=(Hook("monitoring.sh", "#!/bin/sh\n"),))
 OUTPUT = "first\n+ PASSWORD=hunter2000\n\ncurl https://me:s3cret@ca.test\x1b[0m\nhunter2000 is refused\n"
 
 
@@ -78,10 +84,43 @@ def test_the_wait_for_a_new_swarm_names_the_step(cluster):
 
 def test_a_post_join_hook_fails_a_wait_unless_its_machine_is_to_be_replaced(cluster, monkeypatch):
     session, world, worker = cluster
-    world.reports[worker] = machine_state(failed_hook=BootFailure("post-join.01-monitoring.sh", 1).line.strip())
+    world.reports[worker] = FAILED_HOOK
 
     assert f"{worker}: its post_join hook monitoring.sh has failed: " in ended(session, 10)[0].what
 
     monkeypatch.setattr(FakeProvider, "outdated", lambda _: [Outdated(worker, "another hook")])
     assert session.status()["healthy"]
     assert [problem["code"] for problem in session.survey().document["problems"]] == ["hook_failed"]
+
+
+def test_a_wait_lasts_until_a_post_join_hook_has_passed(cluster, monkeypatch):
+    session, world, worker = cluster
+    world.reports[worker] = machine_state(has_due_hooks=True)
+    assert f"{worker}: its post_join hooks have not ended yet" in ended(session, 10)[0].what
+    assert session.survey().document["healthy"]
+
+    after(session, 40, monkeypatch, lambda: world.reports.update({worker: machine_state()}))
+    list(session.wait_healthy(60))
+    assert session.clock.now() >= 40
+
+
+def test_a_machine_is_in_service_at_the_first_outcome_of_its_hooks(cluster, monkeypatch):
+    session, world, worker = cluster
+    world.reports[worker] = machine_state(has_due_hooks=True)
+    after(session, 20, monkeypatch, lambda: world.reports.update({worker: FAILED_HOOK}))
+
+    list(session.wait_in_service(lambda _: [worker], 60))
+
+    assert session.clock.now() >= 20
+    assert [problem["code"] for problem in session.status()["problems"]] == ["hook_failed"]
+
+
+@pytest.mark.parametrize(("hooks", "age", "is_awaited"), [(HOOKS, 5, True), (HOOKS, 300, False), (Hooks(), 5, False)])
+def test_a_new_node_with_hooks_is_awaited_until_its_first_report(cluster, hooks, age, is_awaited):
+    session, world, worker = cluster
+    pools = tuple(replace(pool, hooks=hooks) for pool in session.cluster.pools)
+    session = replace(session, cluster=replace(session.cluster, pools=pools))
+    world.reports.pop(worker, None)
+    world.nodes[worker]["joined_at"] = format_stamp(time.time() - age)
+
+    assert [problem["code"] for problem in session.status()["problems"]] == ["hook_running"] * is_awaited

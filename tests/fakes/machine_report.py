@@ -30,6 +30,7 @@ def machine_state(**changed):
         "anonymous": {},
         "hidden_routes": [],
         "failed_hook": "",
+        "has_due_hooks": False,
         **changed,
     }
 

@@ -194,7 +194,7 @@ class World:
             "stacks": list(self.stacks.values()),
             "services": self.services,
             "fixed": self.fixed,
-            "machines": {self.nodes[name]["id"]: state for name, state in self.reports.items()},
+            "machines": {self.nodes[name]["id"]: state for name, state in self.reports.items() if name in self.nodes},
             "loops": {self.nodes[name]["id"]: loops for name, loops in self.loops.items()},
             "counts": dict.fromkeys(("services", "replicated"), int(bool(self.tasks))),
         }

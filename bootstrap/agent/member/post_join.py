@@ -17,6 +17,11 @@ _FIRST_PAUSE = 10.0  # seconds between two attempts
 _MAX_PAUSE = 120.0
 
 
+def is_due(context: Context, node_id: str) -> bool:
+    """Return whether the machine has post-join hooks that have not all passed for this node."""
+    return bool(hooks.find_hooks(context, hooks.POST_JOIN)) and this_node.recall(context).get("hooked") != node_id
+
+
 class PostJoin:
     """Runs the hooks in a thread, because a manager must keep leading. After a crash, the interrupted one runs again."""
 

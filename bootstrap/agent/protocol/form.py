@@ -61,6 +61,7 @@ FORM = {
     "anonymous": _Each(str),
     "hidden_routes": [{"bridge": str, "subnet": str, "route": str}],
     "failed_hook": str,
+    "has_due_hooks": bool,
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),

@@ -139,6 +139,7 @@ class MachineState(TypedDict):
     anonymous: dict[str, str]
     hidden_routes: list[HiddenRoute]
     failed_hook: str  # the line of protocol/boots.py for a post-join hook that has not passed yet, or empty
+    has_due_hooks: bool  # it has post-join hooks, and they have not all passed for this node yet
 
 
 class TaskUsage(TypedDict):

@@ -1,18 +1,24 @@
-"""Read which step of a machine's boot has failed from its console, and that step's last lines from the machine itself."""
+"""Read which step of a machine's boot has failed from its console, and that step's last lines from the machine itself.
+
+`find_running_hooks` names the nodes whose last step, the post-join hooks, has no outcome yet.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+import math
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from bootstrap.agent.health import MAX_LISTED, Problem
+from bootstrap.agent.health import MAX_LISTED, Passing, Problem
 from bootstrap.agent.health.boots import BOOT_FAILED, HOOK_FAILED, list_failed, select_late
+from bootstrap.agent.health.uncounted import list_exempt
 from bootstrap.agent.protocol.boots import FAILURE_FILE, parse_console
 from bootstrap.agent.protocol.redaction import Secrets
 from bootstrap.agent.protocol.status import ProblemEntry
 from bootstrap.agent.protocol.text import printable, strip_access
+from bootstrap.apps.facts import InventoryFacts
 from bootstrap.errors import BootstrapError
 from bootstrap.log_output import redact
 from bootstrap.providers.base import HasConsoles, Instance, Provider
@@ -20,6 +26,8 @@ from bootstrap.remote.background import ask_all
 
 CACHE_TTL = 15.0  # seconds for which an answer is reused, because a wait asks every second
 READ_TIMEOUT = 15.0  # seconds
+FIRST_REPORT_TIMEOUT = 120.0  # seconds after its join in which a node reports, unless a firewall prevents that
+HOOK_RUNNING = "hook_running"
 SHOWN_LINES = 3
 MAX_LINE_CHARS = 200
 Answers = dict[tuple[str, str], tuple[float, str]]  # by (source, instance): (the time of the question, the text)
@@ -77,6 +85,24 @@ class BootReader:
 
         ask_all(ask, machines)
         return {machine.hostname: self.answers[source, machine.id][1] for machine in machines}
+
+
+def find_running_hooks(facts: InventoryFacts) -> Iterator[Problem]:
+    """Yield a problem for each ready node whose post-join hooks have neither passed nor failed yet."""
+    exempt = list_exempt(facts)
+    for node in facts.nodes:
+        name = node["hostname"]
+        if node["state"] != "ready" or node["machine"] != "running" or name in exempt:
+            continue
+        if report := facts.reports_by_name.get(name):
+            is_running = report["has_due_hooks"] and not report["failed_hook"]
+        else:
+            pool = facts.cluster.pool(node["pool"] or "")
+            age = facts.age(node["joined_at"])
+            is_running = bool(pool and pool.hooks.post_join) and age is not None and age < FIRST_REPORT_TIMEOUT
+        if is_running:
+            fix = f"run `{facts.command('logs', name)}` to see their output"
+            yield Problem("hook_running", name, "its post_join hooks have not ended yet", fix, Passing(math.inf))
 
 
 def hide_secrets(output: str) -> str:

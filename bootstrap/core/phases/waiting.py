@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from bootstrap.agent.health.boots import HOOK_FAILED
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.protocol.status import NodeStatus, Status
@@ -182,7 +183,8 @@ def _recheck(session: Session, console: Console, error: BootstrapError, release:
 def _wait_for_pool(session: Session, console: Console, statuses: list[Status], scaled: ScaledPool) -> None:
     """Wait until the pool's machines are in service and its surplus nodes are gone.
 
-    Each status that is read is appended to `statuses`. Other problems of the cluster are only printed as a warning.
+    Each status that is read is appended to `statuses`. A failed hook of a new machine raises BootstrapError. Other
+    problems of the cluster are only printed as a warning.
     """
     wait_settings = session.wait_settings(healthy_timeout(session.cluster, statuses[0]))
     stopwatch = wait_settings.start()
@@ -205,6 +207,9 @@ def _wait_for_pool(session: Session, console: Console, statuses: list[Status], s
         console.progress.follow(session.wait_healthy(SETTLE_TIMEOUT, statuses.append, start_stopped=False))
     except BootstrapError as error:
         if error.code != "unhealthy":
+            raise
+        names = awaited(session.provider.instances())
+        if any(problem["code"] == HOOK_FAILED and problem["node"] in names for problem in statuses[-1]["problems"]):
             raise
         warning = f"pool {scaled.name} is scaled; the cluster has other problems: {in_words(statuses[-1]['problems'])}"
         console.say(warning, level="warning")

@@ -15,6 +15,7 @@ from bootstrap.agent.protocol.report import NodeFacts
 from bootstrap.agent.protocol.status import NodeStatus, ProblemEntry, Status
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import Event
+from bootstrap.core.health.boots import HOOK_RUNNING
 from bootstrap.core.status_reader import StatusReader
 from bootstrap.core.wait.blockers import (
     find_quorum_blocker,
@@ -37,7 +38,7 @@ def wait_in_service(
     wait_settings: WaitSettings,
     machine_repair: MachineRepair,
 ) -> Iterator[Event]:
-    """Wait until the wanted machines are nodes in service.
+    """Wait until the wanted machines are nodes in service, whose post-join hooks have passed or failed.
 
     `instances` returns the provider's present machines, and `wanted` selects hostnames from them. Wanted machines that
     stop during the wait are started again. Raises BootstrapError at the timeout, or as soon as there is a blocker.
@@ -51,6 +52,7 @@ def wait_in_service(
         document = reader.status()
         nodes = {node["instance"]: node for node in document["nodes"] if responds(node)}
         in_service = {name for name, machine in machines.items() if serves(machine, nodes.get(machine.id))}
+        in_service -= {problem["node"] for problem in document["problems"] if problem["code"] == HOOK_RUNNING}
         machine_steps = {name: step(machine) for name, machine in machines.items()}  # how far each has booted
         machine_steps.update(dict.fromkeys(in_service, "active"))
         yield from progress.advance(machine_steps)
@@ -118,7 +120,7 @@ def _timeout_error(
 ) -> BootstrapError:
     """Return the error for the hostnames in `late`. `existing` has the machines among them that the provider lists."""
     what = f"not in service within {wait_settings.timeout:.0f} s"
-    if failed := [problem for problem in _waiting(document, late) if problem["code"] == BOOT_FAILED]:
+    if failed := [problem for problem in _waiting(document, late) if problem["code"] in (BOOT_FAILED, HOOK_RUNNING)]:
         what += f": {in_words(failed)}"
     return BootstrapError(
         what,

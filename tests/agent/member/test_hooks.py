@@ -10,7 +10,7 @@ import pytest
 
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.member import failures, hooks
-from bootstrap.agent.member.post_join import PostJoin
+from bootstrap.agent.member.post_join import PostJoin, is_due
 from bootstrap.agent.protocol.boots import FAILURE_FILE, parse_console
 from bootstrap.agent.protocol.names import PROXY_FILE, STEPS_FOLDER
 from tests.agent.fakes import Cluster, Host
@@ -88,11 +88,13 @@ def test_a_failing_hook_is_announced_without_its_output_until_it_passes(host: Ho
 def test_only_the_post_join_hook_that_fails_is_retried(host: Host, tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(threading.Thread, "start", threading.Thread.run)
     ran = tmp_path / "ran"
+    assert not is_due(host.context, "n1")
     add_hook(host, hooks.POST_JOIN, "01-a.sh", f"printf a >>{ran}")
     add_hook(host, hooks.POST_JOIN, "02-b.sh", f"printf b >>{ran}; [ -e {tmp_path}/licence ]")
     add_hook(host, hooks.POST_JOIN, "03-c.sh", f"printf c >>{ran}")
     me = host.context.metadata.identity()
     post_join = PostJoin(host.context)
+    assert is_due(host.context, "n1")
 
     assert [post_join.run(me, "n1"), post_join.run(me, "n1")] == [False, True]  # its group need not wait any more
     assert (ran.read_text(), failures.read_failure(host.context).step) == ("ab", "post-join.02-b.sh")
@@ -105,3 +107,4 @@ def test_only_the_post_join_hook_that_fails_is_retried(host: Host, tmp_path: Pat
     for _ in range(3):
         restarted.run(me, "n1")
     assert (ran.read_text(), failures.read_failure(host.context)) == ("abbbc", None)
+    assert (is_due(host.context, "n1"), is_due(host.context, "n2")) == (False, True)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from bootstrap.agent.protocol.boots import BootFailure
 from bootstrap.core.phases.scale import describe_autoscaler
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
@@ -16,6 +17,7 @@ from bootstrap.providers.base import Fault
 from tests.cli.conftest import INVENTORY, Invoke, add_network, document, list_steps
 from tests.cli.world import OLD_NETWORK, Provider, World
 from tests.fakes.cluster import pool as make_pool
+from tests.fakes.machine_report import machine_state
 
 PAUSED = Fault("paused", "its machine is paused", "bootstrap local resume")
 
@@ -351,3 +353,13 @@ def test_scale_says_when_the_autoscaler_undoes_it(rule, before, size, expected):
     lines = list(describe_autoscaler(make_pool("web", Size(2, 6, 2), autoscale=rule), before, size))
 
     assert [text in line for text, line in zip(expected, lines, strict=True)] == [True] * len(lines)
+
+
+def test_a_failed_hook_of_a_new_machine_is_an_error(invoke: Invoke, running: World, file: Path) -> None:
+    line = BootFailure("post-join.01-monitoring.sh", 1).line.strip()
+    running.reports["prod-web-2"] = machine_state(failed_hook=line, has_due_hooks=True)
+
+    result = invoke("scale", file, "web=2")
+
+    assert result.exit_code == 1
+    assert "prod-web-2: its post_join hook monitoring.sh has failed" in result.stderr
