@@ -272,6 +272,9 @@ class Metadata:
         """Let the group delete this machine, and start another. Raises MetadataUnavailable, or MetadataDenied."""
         raise NotImplementedError
 
+    def check_replace(self, machine: Machine) -> None:
+        """Raise MetadataDenied if `replace` would, as far as the cloud says so. This changes no machine."""
+
     def is_busy(self) -> bool:
         """Return whether a command of an operator is changing the cluster now. Raises MetadataUnavailable."""
         return False

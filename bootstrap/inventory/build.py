@@ -53,6 +53,7 @@ def build(draft: Draft, path: Path) -> model.Cluster:
         upkeep=timers,
         repair=upkeep.repair,
         repairs_with_disks=provider.repairs_with_disks,
+        has_own_roles=provider.has_own_roles(settings),
         backup=build_backup(file.backup),
         data_backups=build_data_backups(draft),
         protect=file.protect,

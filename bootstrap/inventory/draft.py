@@ -149,6 +149,11 @@ class InventoryProvider:
         del block
         return None
 
+    def has_own_roles(self, block: Any) -> bool:
+        """Return whether the machines get existing identities of the user, to which `up` grants nothing."""
+        del block
+        return False
+
     def is_of_nodes(self, cluster: str, block: Any, identity: str) -> bool:
         """Return whether a valid `identity` is that of the cluster's machines themselves."""
         del cluster, block, identity

@@ -318,6 +318,7 @@ class Cluster:
     upkeep: Mapping[str, int] = field(default_factory=dict)  # seconds, by timer of the leader's automatic repairs
     repair: int | None = 900  # seconds after which the leader replaces a worker that does not work; None: off
     repairs_with_disks: bool = True  # whether the provider allows that in pools with data disks
+    has_own_roles: bool = False  # the machines get existing identities of the user, to which `up` grants nothing
     backup: Backup = Backup()  # of the swarm's state
     data_backups: DataBackups | None = None  # of volumes and databases
     protect: bool = False  # `down` is refused

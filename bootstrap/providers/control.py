@@ -63,6 +63,7 @@ _POOL_KEYS = {
     "repair.after": InventoryKey("upkeep.repair of {pool}", spell_duration, "off"),
     "repair.boot": InventoryKey("{pool}.timeouts.boot for repairs", spell_duration),
     "repair.is_entry": InventoryKey("{pool} has entry nodes without a load balancer"),
+    "repair.has_own_role": InventoryKey("the managers check their permission to repair {pool}"),
     "scale.min": InventoryKey("{pool}.min"),
     "scale.max": InventoryKey("{pool}.max"),
     "scale.idle": InventoryKey("{pool}.autoscale.idle", spell_duration),
@@ -214,6 +215,8 @@ def _pool_settings(pool: Pool, cluster: Cluster) -> dict[str, Any]:
         settings["repair"] = {"after": cluster.repair, "boot": pool.timeouts.boot}
         if cluster.https and cluster.https.pool == pool.name and not cluster.https.load_balancer:
             settings["repair"]["is_entry"] = True
+        if cluster.has_own_roles:
+            settings["repair"]["has_own_role"] = True
     if pool.spread is not None:
         settings["spread"] = pool.spread
     if pool.spread and autoscale.get("cpu"):

@@ -27,11 +27,14 @@ def test_a_status_says_what_happens_to_a_broken_worker():
 
 def test_a_status_says_that_repairs_are_off():
     assert list_notes(error="no right", is_denied=True)["repairs_off"] == "repairs are off in pool web: no right"
+    checked = {**FORMED, "pools": RULE, "repairs_denied": {"web": "no right"}}
+    assert codes(status(control=checked), "notes") == [("repairs_off", None)]
     assert codes(status(control={**FORMED, "pools": {"web": {}}}), "notes") == [("repairs_pending", None)]
 
 
 HTTPS = "stacks: {shop: shop.yml}\nhttps: {pool: web, sites: {shop.example.com: 'shop_web:80'}, load_balancer: %s}"
 ON_AWS = "provider: aws\naws: {region: eu-central-1}\nmanagers: {count: 1}\npools: {web: {count: 2, public: true}}\n"
+OWN_ROLES = "iam: {profiles: {manager: ours, worker: theirs}}"
 ON_SSH = "provider: ssh\nmanagers: {hosts: [{address: 192.0.2.1}]}\npools: {web: {hosts: [{address: 192.0.2.2}]}}\n"
 
 
@@ -43,6 +46,7 @@ ON_SSH = "provider: ssh\nmanagers: {hosts: [{address: 192.0.2.1}]}\npools: {web:
         (ON_AWS + "upkeep: {repair: off}", None),
         (ON_AWS + HTTPS % "false", {"after": 900, "boot": 900, "is_entry": True}),
         (ON_AWS + HTTPS % "true", {"after": 900, "boot": 900}),
+        (ON_AWS.replace("central-1", f"central-1, {OWN_ROLES}"), {"after": 900, "boot": 900, "has_own_role": True}),
         (ON_SSH, None),
     ],
 )

@@ -37,7 +37,7 @@ from bootstrap.agent.metadata import (
     MissingMachines,
     is_held,
 )
-from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, XEN_DATA_DEVICE
+from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DATA_DEVICE, DRAIN_HOOK, NO_INSTANCE, XEN_DATA_DEVICE
 from bootstrap.agent.web import Request
 
 from . import shortages
@@ -316,6 +316,27 @@ class AwsMetadata(Metadata):
                 if error.code == "AccessDenied":
                     raise MetadataDenied(f"the managers lack the permission autoscaling:{action}") from None
                 if error.code != "ScalingActivityInProgress" or not self._abandon_launch(machine):
+                    raise
+
+    def check_replace(self, machine: Machine) -> None:
+        """Ask the machine's group to terminate an instance that cannot exist, since the call has no dry run.
+
+        Only a denial for that group counts. One for `*` proves nothing, because a policy may name the cluster's groups.
+        """
+        action = "TerminateInstanceInAutoScalingGroup"
+        group = f"{self.identity().cluster}-disk-{machine.disk}" if machine.disk else self._group_name(machine.pool)
+        params = {
+            "AutoScalingGroupName": group,
+            "InstanceIds.member.1": NO_INSTANCE,
+            "ShouldDecrementDesiredCapacity": "false",
+        }
+        with translated(MetadataUnavailable, f"pool {machine.pool}"):
+            try:
+                query(self._aws, "autoscaling", action, params)
+            except RefusedError as error:
+                if error.code == "AccessDenied" and f"autoScalingGroupName/{group}".encode() in error.body:
+                    raise MetadataDenied(f"the managers lack the permission autoscaling:{action}") from None
+                if error.code not in ("AccessDenied", "ValidationError"):
                     raise
 
     def _abandon_launch(self, machine: Machine) -> bool:

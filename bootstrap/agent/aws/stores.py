@@ -38,6 +38,7 @@ class RefusedError(OSError):
     def __init__(self, answer: Answer) -> None:
         self.code = code(answer)
         self.status = answer.status
+        self.body = answer.body
         super().__init__(f"HTTP {answer.status} {self.code}".rstrip())
 
 

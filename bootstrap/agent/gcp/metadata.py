@@ -357,12 +357,19 @@ class GcpMetadata(Metadata):
 
     def replace(self, machine: Machine) -> None:
         """Let the group recreate this machine, without the graceful shutdown that a hung machine would use up."""
+        self._repair(machine, "recreateInstances", "noGracefulShutdown=true", {})
+
+    def check_replace(self, machine: Machine) -> None:
+        """Let the group skip the deletion of a name that none of its machines can have. That needs the same permission."""
+        missing = machine._replace(hostname="bootstrap-only-checks-a-permission")
+        self._repair(missing, "deleteInstances", "", {"skipInstancesOnValidationError": True})
+
+    def _repair(self, machine: Machine, verb: str, query: str, options: Mapping[str, bool]) -> None:
         with _translate_errors(machine.hostname):
             group = self._locate_group(machine.pool)
             name = f"zones/{self._region()}-{machine.zone}/instances/{machine.hostname}"
-            body = json.dumps({"instances": [name]}).encode()
-            headers = {"Content-Type": "application/json"}
-            request = Request("POST", f"{group}/recreateInstances", "noGracefulShutdown=true", headers, body)
+            body = json.dumps({"instances": [name], **options}).encode()
+            request = Request("POST", f"{group}/{verb}", query, {"Content-Type": "application/json"}, body)
             try:
                 self._google.call(COMPUTE, request, once=True)
             except GcpError as error:

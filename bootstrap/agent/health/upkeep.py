@@ -65,11 +65,13 @@ def repairs(facts: Facts) -> Iterator[Note]:
         fix = f"run `{facts.up}`, on a cloud with the permissions that `{facts.command('iam')}` prints"
         yield Note("repairs_pending", None, message, fix, DURING_RUN)
         return
-    for pool, series in control["repairs"].items():
-        if series["is_denied"]:
-            message = f"repairs are off in pool {pool}: {series['error']}"
-            fix = f"run `{facts.up}`; if the managers have a role of your own, grant it what `{facts.command('iam')}` prints"
-            yield Note("repairs_off", None, message, fix, subject=f"repairs of {pool}")
+    refused = {pool: series["error"] for pool, series in control["repairs"].items() if series["is_denied"]}
+    for pool, denial in {**control["repairs_denied"], **refused}.items():
+        message = f"repairs are off in pool {pool}: {denial}"
+        fix = (
+            f"run `{facts.up}`; if the managers have a role of your own, grant it what `{facts.command('iam')}` prints"
+        )
+        yield Note("repairs_off", None, message, fix, subject=f"repairs of {pool}")
     for instance, broken in control["broken"].items():
         machine = facts.machine(instance)
         works = any(node["instance"] == instance and node["state"] != "down" for node in facts.nodes)

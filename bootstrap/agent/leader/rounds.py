@@ -35,6 +35,7 @@ from .placement import Placement
 from .publishing import StoredSecrets, publish
 from .removed_nodes import RemovedNodes
 from .renewals import Renewals
+from .repair_permission import RepairPermission
 from .repairs import Repairs
 from .round_schedule import RoundSchedule
 from .stranded import Stranded
@@ -79,6 +80,7 @@ class Rounds:
         self._renewals = Renewals(context)  # of registry logins, and of the copy of the HTTPS certificates
         self._repair = ManagerRepair(context, attempts)  # removes dead managers, and promotes demoted ones
         self._worker_repairs = Repairs(context)
+        self._repair_permission = RepairPermission(context)
         self._scaling: Scaling | None = None  # loaded once a pool needs it
 
     def run(self, seen: Seen, watch: Watch, *, is_split: bool) -> None:
@@ -198,7 +200,10 @@ class Rounds:
         self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool
     ) -> None:
         has_rule = any(pool.get("repair") for pool in control["pools"].values())
-        if machines is not None and (has_rule or control["broken"] or control["repairs"]):
+        if machines is None:
+            return
+        self._repair_permission.run(control, own_id, machines)
+        if has_rule or control["broken"] or control["repairs"]:
             self._worker_repairs.run(control, all_nodes, own_id, machines, settled=settled)
 
     def _end_scale_in_protection(self, control: Control, own_id: str) -> None:

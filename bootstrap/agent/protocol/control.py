@@ -123,6 +123,7 @@ class Control(TypedDict):
     stuck: dict[str, str]  # leader: by service, why no pool can run its tasks
     broken: dict[str, BrokenMachine]  # leader: by instance, the workers that run but do not work
     repairs: dict[str, RepairSeries]  # leader: by pool, its recent replacements of such workers
+    repairs_denied: dict[str, str]  # leader: by pool, why the cloud would refuse such a replacement
     disks: dict[str, DiskEntry]  # CLI, leader: the data disks, by name
     shielded: dict[str, Shield]  # leader: by pool, the machines that are protected from a scale-in
     unattached: dict[str, str]  # leader: by instance, the code with which the cloud refuses to attach its disk
@@ -184,6 +185,7 @@ class RepairRule(TypedDict):
     after: int  # seconds for which its node must have been down, or its boot must have kept failing
     boot: int  # seconds in which a new machine should join; it is replaced after twice this time
     is_entry: NotRequired[bool]  # DNS records point to the pool's machines, so they all stay
+    has_own_role: NotRequired[bool]  # the managers' permissions come from the user, so the leader checks them
 
 
 class BrokenMachine(TypedDict):
@@ -396,6 +398,7 @@ _STORED_IF_SET: dict[str, Any] = {
     "shielded": {},
     "broken": {},
     "repairs": {},
+    "repairs_denied": {},
     "departed": {},
     "labelled": {},
     "denied": "",

@@ -46,6 +46,7 @@ MOUNTS_FILE = "/var/lib/bootstrap/agent/mounts.json"  # on ssh: the disks for wh
 PEERS_FILE = "/run/bootstrap/peers.json"  # on ssh: the addresses that the port filter accepts
 HOOKS_FOLDER = "/etc/bootstrap/hooks"  # with a folder for each moment: pre-join, post-join, pre-drain
 HOOK_TIMEOUT = 600  # seconds for one script in these folders
+NO_INSTANCE = "i-00000000000000000"  # on AWS, for calls that only check a permission
 STEPS_FOLDER = "/var/lib/bootstrap/steps"  # the last output of each hook, and the error of other steps of a boot
 INSTANCE_FILE = "/var/lib/bootstrap/instance"  # the machine for which the boot script has written the settings
 PROXY_FILE = "/etc/systemd/system/docker.service.d/bootstrap-proxy.conf"  # `docker.proxy`, as Environment= lines

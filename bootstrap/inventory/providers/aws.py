@@ -241,6 +241,9 @@ class Aws(InventoryProvider):
             subnets[key] = {short_zone(zone, block.region): subnet for zone, subnet in written.items()}
         return block.changed(network=network.changed(**subnets))
 
+    def has_own_roles(self, block: AwsSettings) -> bool:
+        return bool(block.iam and block.iam.profiles)
+
     def is_of_nodes(self, cluster: str, block: AwsSettings, identity: str) -> bool:
         """Return whether `identity`, the ARN of an IAM role, is the role of the managers or of the workers.
 

@@ -194,6 +194,9 @@ class Gcp(InventoryProvider):
             defaults["cidr"] = net.cidr or DEFAULT_CIDR
         return block.changed(network=net.changed(**defaults))
 
+    def has_own_roles(self, block: GcpSettings) -> bool:
+        return bool(block.service_accounts)
+
     def is_of_nodes(self, cluster: str, block: GcpSettings, identity: str) -> bool:
         """Return whether the service account `identity` belongs to the nodes, whoever has created it."""
         domain = ".".join(reversed(block.project.split(":")))  # example.com:shop becomes shop.example.com

@@ -266,6 +266,23 @@ def test_a_missing_permission_to_replace_is_named(wire, metadata):
         metadata.replace(Machine("i-1", "i-1", "worker", "jobs", "a", "10.0.0.1", "running"))
 
 
+def test_the_check_of_that_permission_changes_no_machine(premises, group, metadata):
+    before = metadata.machines()
+    metadata.check_replace(next(one for one in before.values() if one.pool == "jobs"))
+    assert (metadata.machines(), metadata.sizes()) == (before, {"jobs": 2})
+
+
+def test_the_check_counts_only_a_denial_for_the_group(wire, metadata):
+    machine = Machine("i-1", "i-1", "worker", "jobs", "a", "10.0.0.1", "running")
+    arn = f"arn:aws:autoscaling:::autoScalingGroup:1:autoScalingGroupName/{metadata.identity().cluster}-pool-jobs"
+    for resource in ("*", arn):
+        body = f"<Error><Code>AccessDenied</Code><Message>on resource: {resource}</Message></Error>"
+        wire.statuses.append(Answer(403, body.encode(), {}))
+    metadata.check_replace(machine)
+    with pytest.raises(MetadataDenied, match="autoscaling:TerminateInstanceInAutoScalingGroup"):
+        metadata.check_replace(machine)
+
+
 def test_a_launch_that_its_group_still_awaits_is_abandoned(wire, metadata):
     busy = Answer(400, b"<Error><Code>ScalingActivityInProgress</Code></Error>", {})
     unawaited = Answer(400, b"<Error><Code>ValidationError</Code></Error>", {})

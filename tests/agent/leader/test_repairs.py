@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent.leader import broken_workers, repairs
+from bootstrap.agent.leader import broken_workers, repair_permission, repairs
 from bootstrap.agent.metadata import MetadataDenied, MetadataUnavailable
 from bootstrap.agent.protocol.boots import BootFailure
 from bootstrap.agent.reports.inbox import Inbox
@@ -496,6 +496,28 @@ def test_a_failed_call_is_recorded_once_and_repeated(fleet, error):
     fleet.run(AFTER + 20)
     assert [outcome for outcome, *_ in fleet.events()] == ["failed", "done"]
     assert not fleet.cluster.control["repairs"]["web"]["is_denied"]
+
+
+def test_a_role_of_the_user_is_checked_before_any_repair(fleet, monkeypatch):
+    monkeypatch.setattr(repair_permission, "_FIRST_DELAY", 30.0)
+    answers = [MetadataDenied("no permission"), MetadataUnavailable("throttled"), None]
+
+    def check_replace(_):
+        if error := answers.pop(0):
+            raise error
+
+    def run_until(left):
+        for _ in range(20):
+            if len(answers) > left:
+                fleet.run(3)
+        return fleet.cluster.control["repairs_denied"]
+
+    vars(fleet.leader.metadata)["check_replace"] = check_replace
+    assert (run_until(2), len(answers)) == ({}, 3)
+    fleet.cluster.control["pools"]["web"]["repair"]["has_own_role"] = True
+    assert [run_until(left) for left in (2, 1, 0)] == [{"web": "no permission"}, {"web": "no permission"}, {}]
+    answers.append(None)
+    assert (run_until(0), len(answers)) == ({}, 1)
 
 
 def test_a_successor_with_the_same_instance_gets_the_time_of_a_boot(fleet):

@@ -59,7 +59,13 @@ def test_the_leader_knows_an_abandoned_machine(project, leader):
 
 
 def test_without_repairs_the_managers_lose_the_permission(project, leader):
+    before = leader.machines(), leader.sizes()
+    leader.check_replace(find(leader, "web"))
+    project.gcp.settle(120)
+    assert (leader.machines(), leader.sizes()) == before
     project.up(replace(PROD, repair=None))
+    with pytest.raises(MetadataDenied):
+        leader.check_replace(find(leader, "web"))
     with pytest.raises(MetadataDenied, match=r"compute\.instanceGroupManagers\.update"):
         leader.replace(find(leader, "web"))
     assert project.gcp.tags.keys == {}

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from bootstrap.agent.protocol.control import KEYS_MIGRATION, Control
+from bootstrap.agent.protocol.names import NO_INSTANCE
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
@@ -16,8 +17,6 @@ from bootstrap.providers.aws.context import UID, settings_of
 from bootstrap.providers.aws.runner import DOCUMENT
 from bootstrap.providers.base import ACCESS_CHECK, SshTarget
 from bootstrap.userdata.settings import read_keys
-
-NO_INSTANCE = "i-00000000000000000"
 
 
 def check_access(cluster: Cluster, aws: Aws) -> Iterator[Finding]:
