@@ -150,7 +150,9 @@ def _describe_shortage(facts: Facts, pool: str, have: int, wanted: int) -> Probl
     oldest = max(late, key=uptime)
     # The machine has its boot timeout to join. Even an old machine joins again after its node was removed. A removal
     # writes `control`, so there is some more time after each such write.
-    left = max(time_left(facts.timeouts(pool).boot, uptime(oldest)), grace(SETTLE_TIME, facts.control_age).left)
+    left = grace(SETTLE_TIME, facts.control_age).left
+    if not facts.outline.by_hosts:  # on ssh, a host joins only while a run works on it
+        left = max(left, time_left(facts.timeouts(pool).boot, uptime(oldest)))
     passing = Passing(left, facts.wait_or(facts.command("logs", oldest.hostname, *log_options(oldest))))
     return Problem(
         "pool_short",

@@ -271,3 +271,14 @@ def test_a_node_that_returns_gets_its_all_clear_while_its_pool_lacks_another_one
     cloud.desired = 3
     cloud.nodes["w1"]["state"] = "ready"
     assert cloud.run(120) == ["ended"]
+
+
+def test_on_ssh_a_host_that_has_not_joined_is_sent_once_up_has_ended():
+    cloud = Cloud()
+    groups = (cloud.outline.groups[0], PoolOutline("web", Size.of(3)))
+    cloud.surveyor = Surveyor(cloud.context, replace(cloud.outline, groups=groups, by_hosts=True, on_cloud=False))
+    cloud.busy = True
+    cloud.start("w3")
+    assert cloud.run(300) == []
+    cloud.busy = False
+    assert cloud.run(180) == ["pool_short"]
