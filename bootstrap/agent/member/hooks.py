@@ -39,7 +39,7 @@ def run_hook(context: Context, path: str, me: Machine) -> None:
     if not step.startswith(PRE_DRAIN):
         failures.fail_step(context, step, _read_output(context, step) or f"it ended with {code}")
     fix = f"see its output in {STEPS_FOLDER}/{step} on this machine"
-    raise AgentError(f"the script ended with {code}", where=path, fix=fix, code="hook_failed")
+    raise AgentError(f"the hook {step} ended with {code}", where=path, fix=fix, code="hook_failed")
 
 
 def start_hooks(context: Context, moment: str, me: Machine) -> Thread:

@@ -74,7 +74,7 @@ def test_a_failing_hook_is_announced_without_its_output_until_it_passes(host: Ho
     first = int(host.context.clock.wall())
 
     for _ in range(3):
-        with pytest.raises(AgentError):
+        with pytest.raises(AgentError, match=r"pre-join\.01-a\.sh ended with 1"):
             run(host, hooks.PRE_JOIN)
         host.context.clock.sleep(5)
 

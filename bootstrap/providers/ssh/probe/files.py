@@ -22,12 +22,14 @@ from bootstrap.providers.ssh.probe.text import Output, fill
 # Prints each line of each file as `PATH:TEXT`. Reads the host's role from $1, and replaces the arguments with paths.
 # Only managers send copy.json, because it grows with the number of machines.
 # The file LOCK is printed only while the process that holds the lock is alive.
+# Of FAILURE, only the first line is printed, because `Output.files` joins the lines of a file.
 CONTENTS = fill(
     r"""
 role=$1; set -- @STORE@/control/control.*.json
 [ "$role" != manager ] || set -- "$@" @STORE@/copy.json
 read -r pid 2>/dev/null <@LOCK@.pid && [ -d "/proc/$pid" ] && set -- "$@" @LOCK@
-grep -asH '' /etc/machine-id /proc/sys/kernel/hostname /proc/uptime @PROGRESS@ @FAILURE@ @APPLIED@ @IDENTITY@ @AGENT_CONFIG@ @PEERS@ "$@"
+grep -asH -m 1 '' @FAILURE@
+grep -asH '' /etc/machine-id /proc/sys/kernel/hostname /proc/uptime @PROGRESS@ @APPLIED@ @IDENTITY@ @AGENT_CONFIG@ @PEERS@ "$@"
 """,
     STORE=STORE,
     LOCK=LOCK,
