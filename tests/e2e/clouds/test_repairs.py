@@ -47,12 +47,15 @@ def hang_and_heal(cloud, face, chat):
     with moves.traffic(lambda: entries, trust) as meanwhile:
         power.pause(cloud.host(hung["hostname"]))
         eventually("the alert of the hook", lambda: "pre_docker hook once.sh has failed" in str(chat.messages), 600)
+        early = list(chat.messages)
         healed = face.healthy(480)
     with moves.traffic(lambda: entries, trust) as afterwards:
         time.sleep(5)
 
     print(f"requests: {dict(meanwhile)}", *(message["text"] for message in chat.messages), sep="\n")  # noqa: T201 - shown with -s
     assert hung["hostname"] in chat.messages[0]["text"]
+    assert not [message for message in early if message["resolved"]]
+    assert "pool_short" not in [problem["code"] for message in chat.messages for problem in message["problems"]]
     assert hung["id"] not in [node["id"] for node in healed["nodes"]]
     assert len(ready(healed, "app")) == 3
     assert set(afterwards) == {200}
