@@ -33,7 +33,7 @@ _lock = threading.Lock()
 
 
 def reach(name: str) -> None:
-    """Mark the next step of the run. Nothing happens unless a test asks for it."""
+    """Mark a point at which a test can interrupt the run. Unless a test asks for that, nothing happens."""
     if _watcher is not None:
         _watcher(name)
     elif VARIABLE in os.environ or FOLDER_VARIABLE in os.environ:

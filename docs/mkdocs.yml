@@ -82,5 +82,6 @@ nav:
   - Contributing:
       - Running and writing tests: contributing/testing.md
       - Adding keys, features and providers: contributing/recipes.md
+      - Terms in the code: contributing/terms.md
       - Writing the manual: contributing/manual.md
       - Making a release: contributing/releasing.md

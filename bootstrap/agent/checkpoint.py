@@ -23,7 +23,7 @@ _count: dict[str, int] = {}
 
 
 def reach(name: str) -> None:
-    """Announce the step that comes next. Without a request of a test, this does nothing."""
+    """Mark a point at which a test can kill or pause the agent. Unless a test asks for that, nothing happens."""
     if _watcher is not None:
         _watcher(name)
     elif os.path.exists(FILE):

@@ -110,7 +110,11 @@ def open_session(
 
 @dataclass(frozen=True)
 class Session:
-    """One inventory with its provider. Every method reads the present state of the cluster."""
+    """One inventory (`cluster`) with its provider, through which a command plans, applies, waits and locks.
+
+    Every method reads the present state of the cluster. `apply` and the `wait_` methods return iterators of progress
+    events, which the caller must consume.
+    """
 
     cluster: Cluster
     provider: Provider

@@ -78,7 +78,7 @@ class Flaw:
     another file.
     """
 
-    code: str
+    code: str  # begins with E for an error, and with W for a warning
     loc: Loc
     what: str
     hint: str

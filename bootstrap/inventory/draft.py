@@ -29,9 +29,9 @@ Group = ManagersBlock | PoolBlock
 
 @dataclass
 class Draft:
-    """The file, and what was read for it. `settings` is the provider's block, such as `aws`.
+    """The inventory while it is validated: the parsed `file`, and what was read for it.
 
-    `provider` and `settings` are None if the provider is missing or unknown.
+    `settings` is the provider's block, such as `aws`. It and `provider` are None if the provider is missing or unknown.
     """
 
     file: Inventory

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-Loc = tuple[str | int, ...]  # a path of keys and indices
+Loc = tuple[str | int, ...]  # a path of keys and indices, such as ("hosts", 2, "address")
 Place = tuple[int, int]  # line and column, starting at 1
 
 _PLAIN_KEY = re.compile(r"[\w-]{1,80}", re.ASCII)

@@ -50,7 +50,10 @@ SEND_TIMEOUT = 1.0  # seconds to wait until an early command is sent. It is late
 
 @dataclass(frozen=True)
 class View(SwarmView):
-    """The answer of a manager with a quorum, and its agent."""
+    """The state of the swarm as one manager with a quorum has reported it, and that manager's agent.
+
+    If no manager responds with a quorum, callers get a `Silence` in its place.
+    """
 
     agent: Agent = field(compare=False)
     received: float = field(default_factory=time.time, compare=False)

@@ -159,7 +159,7 @@ class Problem:
         return {"code": self.code, "node": self.node, "message": self.message, "fix": self.fix}
 
 
-Note = Problem  # the same form, for information that does not affect the health
+Note = Problem  # a remark in the same form; unlike a problem, it leaves the cluster healthy
 
 
 @dataclass(frozen=True)
@@ -169,7 +169,7 @@ class Facts:
     outline: Outline  # the part of the inventory that the rules need
     document: Status  # the output of `status`, as far as it is filled
     sizes: dict[str, int]  # the wanted number of machines, by pool
-    control: Control | None  # the control object: the stored JSON document with the cluster's identity and settings
+    control: Control | None
     view: SwarmView | Silence  # the answer of a manager with a quorum, or a Silence if there is no such answer
     instances: Sequence[Instance] = ()  # the machines that the provider lists
     # Returns the cloud's reason why machines are missing, by pool. It is called only if some are missing.

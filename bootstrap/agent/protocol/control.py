@@ -44,7 +44,11 @@ MAX_LEAVING = "10%"  # the default share of a pool's machines whose tasks are mo
 
 
 class Control(TypedDict):
-    """The control object as `parse_control` returns it."""
+    """The control object with all its keys, as `parse_control` returns it.
+
+    The comment on a key begins with the programs that write it. "CLI" is the command line, "creator" the agent of the
+    manager that creates or recovers the swarm, "leader" the leader's agent, and "manager" that of any manager.
+    """
 
     # The cluster and its swarm
     schema: int  # CLI: the number of this format, 1

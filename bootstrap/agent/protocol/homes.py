@@ -41,9 +41,9 @@ _PIN = f"node.labels.{LABEL_HOME}"
 
 
 class User(TypedDict):
-    """A service that uses volumes or folders with data, as it is deployed or as its compose files describe it."""
+    """A service, not a person, that uses volumes or folders with data: as deployed, or as its files describe it."""
 
-    name: str
+    name: str  # in the swarm, such as shop_db
     stack: str
     mounts: dict[str, str]  # the kind of each volume and folder with data, such as {"shop_db": LOCAL}
     # What is mounted at each path in the container, such as {"/data": "shop_db"}. It has the sources in `mounts`, the

@@ -47,7 +47,7 @@ _UNSET = "unset"  # the `order` of a service without an `UpdateConfig`
 
 
 class Transition(NamedTuple):
-    """The state of a transition, as its label stores it in JSON."""
+    """The state of a temporary change of a service by the agent, as the service's label stores it in JSON."""
 
     kind: str
     kept: dict[str, Any]  # what the service had before the transition, by PREVIOUS, UPDATE, CHANGED and SCALED
