@@ -1,10 +1,4 @@
-"""The actions of a node on its way into the swarm: see member/steps.py.
-
-The provider `ssh` reads them in a host's answer.
-
-The claim is the right to create the swarm, which only one manager gets. A seat is a machine's permission to join as a
-manager. Both are recorded in the cluster's control object.
-"""
+"""The actions of a node on its way into the swarm. member/steps.py chooses them, and `ssh` reads them in answers."""
 
 from __future__ import annotations
 

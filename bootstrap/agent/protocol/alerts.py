@@ -1,8 +1,4 @@
-"""The JSON documents about alerts, which the command line and the managers exchange.
-
-`up` sends the `AlertSettings`. The swarm's leader then reports lasting problems to webhooks, and the managers describe
-the state of this in an `AlertsReport`. Settings and state are stored in swarm configs, which workers cannot read.
-"""
+"""The JSON documents about alerts, which the command line and the managers exchange."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""The JSON documents that the agent on a node prints in answer to the command line.
-
-verbs.py says which agent command (verb) answers with which type; report.py has the answer of `status`.
-
-The control object is the stored document that identifies the swarm, and its generation is the version that
-compare-and-swap checks. "On ssh" means a cluster of existing hosts; an invitation is what such a host needs to join. A
-release is one deployed version of a stack. An entry node runs the HTTPS proxy.
-"""
+"""The JSON documents that the agent prints in answer to the command line. verbs.py says which verb has which."""
 
 from __future__ import annotations
 

@@ -1,22 +1,21 @@
-"""Decide which lines of a machine's `authorized_keys` files are ours, and edit these to match the inventory.
-
-A *key* is a line of the inventory's `os.authorized_keys`. In a file, we append MARK to it, which sshd reads as a part
-of its comment. `unmarked` are the keys that an earlier release has written without the mark.
-
-`files` has the text of each file by its owner: first the user with the UID 1000, if there is one, and then root.
-"""
+"""Decide which lines of a machine's `authorized_keys` files are ours, and edit these to match the inventory."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+# Follows each line of the inventory's `os.authorized_keys` in a file. sshd reads it as a part of the key's comment.
 MARK = " added-by-bootstrap"  # also in system.sh.j2
 OWNERS = (1000, 0)  # UIDs
 _GOOGLES_MARK = "# Added by Google"  # the next line belongs to Google's guest agent
 
 
 def list_our_keys(files: Mapping[str, str], unmarked: Collection[str]) -> list[str]:
-    """Return the keys that we have added, sorted and without repetitions."""
+    """Return the keys that we have added, sorted and without repetitions.
+
+    `files` has the text of each file by its owner, in the order of OWNERS. `unmarked` are the keys that an earlier
+    release has written without MARK.
+    """
     return sorted({key for text in files.values() for _, key in _read_lines(text, unmarked) if key})
 
 

@@ -1,14 +1,6 @@
-"""The JSON documents about backups of volumes and databases, which the command line and the managers exchange.
+"""The JSON documents about backups of data, which the command line and the managers exchange.
 
-The command line sends the settings (`Configure`) and a `Request`, and then polls its `Progress` until that has a
-`Result`. The swarm's leader does the work with restic. `bootstrap status` shows the `BackupsReport`.
-
-- An *item* is an entry of the inventory's `backup.data`: a volume, or a database that is saved as a dump.
-- A *snapshot* is one backup of an item in the restic repository.
-- A *run* is one job of the leader, such as a backup or a restore.
-- A *restore test* loads a dump into a temporary server.
-- The *home* of a volume is the node or data disk that has its data.
-- The *ledger* is the state of the runs, which the leader stores in the swarm.
+The command line sends a `Request`, and polls its `Progress` until that has a `Result`.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
 """How a machine records and announces that a step of its boot has failed.
 
-The boot script and the agent write one line, such as `bootstrap-boot: engine failed since 1800000000`, into
-FAILURE_FILE, followed by the step's last output. On a cloud they also print that line on the console, which needs
-neither an engine nor a permission, and later `bootstrap-boot: engine passed`. The output never goes there.
-
-A step is a key of `_STEPS`, or a hook such as `pre-join.01-routes.sh`. See also templates/userdata/failures.sh.j2.
+templates/userdata/failures.sh.j2 writes the same lines.
 """
 
 from __future__ import annotations
@@ -12,6 +8,9 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+# Has a line such as `bootstrap-boot: engine failed since 1800000000`, and then the step's last output. On a cloud, that
+# line and the later `bootstrap-boot: engine passed` are also printed on the console, which needs neither an engine nor
+# a permission. The output never goes there.
 FAILURE_FILE = "/var/lib/bootstrap/failed"
 CONSOLE_BYTES = 64 << 10  # of a console's end, in which the lines are searched
 MAX_ASKED = 20  # machines whose console is read in one round; if more are late, they have a common cause
@@ -29,7 +28,7 @@ _LINE = re.compile(rf"bootstrap-boot: ({_STEP}) (?:passed|failed since (\d{{1,12
 class BootFailure(NamedTuple):
     """A step that has not passed since its first failure. `since` is a Unix time, by the machine's clock."""
 
-    step: str
+    step: str  # a key of `_STEPS`, or a hook such as `pre-join.01-routes.sh`
     since: int
 
     @property

@@ -1,7 +1,4 @@
-"""Evaluate the placement constraints of services as swarm does.
-
-A node's *facts* are the values that constraints can name, such as {"node.role": "worker", "node.labels.tier": "web"}.
-"""
+"""Evaluate the placement constraints of services as swarm does."""
 
 from __future__ import annotations
 
@@ -19,7 +16,10 @@ _KEYS = ("node.id", "node.hostname", "node.ip", "node.role", "node.platform.os",
 
 
 def read_facts(node: Mapping[str, Any]) -> dict[str, str]:
-    """Return the values of a node from the Engine API, by the key that a constraint uses for each."""
+    """Return the facts of a node from the Engine API: its values, by the key that a constraint uses for each.
+
+    An example is {"node.role": "worker", "node.labels.tier": "web"}.
+    """
     spec = node.get("Spec") or {}
     described = node.get("Description") or {}
     platform = described.get("Platform") or {}

@@ -1,19 +1,6 @@
 """The control object: one JSON document for each cluster, which identifies its swarm and says how to join it.
 
-It changes only by compare-and-swap, under the rules in store/control.py, so that no two managers can each create a
-swarm. The comment on each key of `Control` begins with the programs that write this key:
-
-- CLI: the `bootstrap` command line.
-- creator: the agent of the manager that creates or recovers the swarm.
-- leader, manager: the agent of the swarm's leader, or of any manager.
-
-The usual phases are EMPTY, CLAIMED, FORMED and at last DESTROYED. RECOVERING leads back to FORMED after a lost quorum.
-To restore a backup on ssh, the command line also writes the first values of the creator's keys. The creator then copies
-the inventory's keys and `machines` from there into the restored object, and clears `surge`.
-
-The *inventory* is the user's file that describes the cluster, and a *pool* is a set of nodes with the same settings.
-A *seat* is a machine's permission to join as a manager. A *lease* lets one process at a time do a kind of work. An
-*instance* is the provider's ID of a machine. To *publish* is to record something here, so that other machines use it.
+It changes only by compare-and-swap, under the rules in store/control.py.
 """
 
 from __future__ import annotations
@@ -24,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, cast
 if TYPE_CHECKING:
     from typing import NotRequired
 
+# The usual order is EMPTY, CLAIMED, FORMED and at last DESTROYED. RECOVERING leads back to FORMED.
 Phase = Literal["ABSENT", "EMPTY", "CLAIMED", "FORMED", "RECOVERING", "DESTROYED"]
 ABSENT: Final = "ABSENT"  # never stored: there is no control object
 EMPTY: Final = "EMPTY"  # CLI: there is no swarm yet, and a manager may claim the right to create it
@@ -48,6 +36,9 @@ class Control(TypedDict):
 
     The comment on a key begins with the programs that write it. "CLI" is the command line, "creator" the agent of the
     manager that creates or recovers the swarm, "leader" the leader's agent, and "manager" that of any manager.
+
+    To restore a backup on ssh, the command line also writes the first values of the creator's keys. The creator then
+    copies the inventory's keys and `machines` from there into the restored object, and clears `surge`.
     """
 
     # The cluster and its swarm
@@ -99,7 +90,7 @@ class Control(TypedDict):
     forced: int  # the last epoch that began because a person had forced a manager to continue without the others, or 0
     ingress: str  # CLI, once: the subnet of the ingress network, if Docker would choose one that is too small
     unavailable: dict[str, str]  # CLI: `max_unavailable` by pool, for the pools that set it and scale by tasks
-    machines: dict[str, HostRecord]  # CLI, on ssh: all hosts, by instance
+    machines: dict[str, HostRecord]  # CLI, on ssh: all hosts, by instance, which is the machine ID there
     # CLI, on ssh: by public address, the Unix time at which a worker was removed that did not respond
     departed: dict[str, int]
     founder: str | None  # CLI, on ssh: the instance that creates the swarm

@@ -1,13 +1,7 @@
-"""Check what a node says about its machine, in its report or in its agent's answer to a command.
+"""Check what a node says about its machine. Nodes are not trusted, because they can send anything.
 
-Nodes are not trusted: they can send anything.
-
-Each `check_` function returns a cleaned copy of the value. It raises ValueError for a value of the wrong type, which
-includes NaN, Infinity and huge numbers. It drops a number that no machine can have, and keeps the rest. A node's texts
-are only quoted in messages; the advice for a problem is chosen by its code.
-
-A *form* describes the types of a JSON value, and `_check` compares a value with one. FORM is that of the report that
-each node sends to the managers every few seconds. A *share* is the `used` and the `total` amount of a resource.
+Each `check_` function returns a cleaned copy without impossible numbers. It raises ValueError for a wrong type, NaN,
+Infinity or a huge number.
 """
 
 from __future__ import annotations
@@ -35,7 +29,7 @@ class _Each(NamedTuple):
     form: Any
 
 
-# A form is one of these:
+# A form describes the types of a JSON value, and is one of these:
 #   str, int, float, bool  a value of that type; None matches null
 #   {"key": FORM}          an object with at least these keys; other keys are dropped
 #   _Each(FORM)            an object with any keys
@@ -43,6 +37,7 @@ class _Each(NamedTuple):
 #   (FORM, FORM)           the first alternative that matches
 _SHARE = {"used": float, "total": float}
 _DISK_PROBLEM = {"problem": (None, {"code": str, "what": str, "reason": str})}
+# The form of a node's report. Its texts are only quoted in messages; the advice for a problem is chosen by its code.
 FORM = {
     "usage": {"cpus": _SHARE, "memory_bytes": _SHARE, "disk_bytes": _SHARE, "inodes": _SHARE},
     "faults": [str],

@@ -1,12 +1,4 @@
-"""Describes which services use which volumes, and keeps each service on the node that has its volumes' files.
-
-The agent and the command line share these definitions. The *home* of a volume is the machine or data disk that has its
-files. A *pin* is a placement constraint that names a volume, but no node; the swarm's leader puts the matching label on
-the volume's home. So the rollback of a service cannot send it back to a former home.
-
-`Control` is the cluster's stored document. Its `homes` has each `Home` by volume. Its `disks` has the data disks by
-name, each with its present `id` and the snapshot that it was made from (`source`).
-"""
+"""Describe which services use which volumes, and pin each service to the home of its volumes."""
 
 from __future__ import annotations
 
@@ -120,6 +112,10 @@ def name_mark(state: str) -> str:
 
 
 def format_pin(volume: str) -> str:
+    """Return the constraint that keeps a service at the home of this volume.
+
+    It names no node; the leader puts the matching label on the home. So a rollback cannot return to a former home.
+    """
     return f"{_PIN}{volume} == true"
 
 

@@ -1,11 +1,7 @@
 """The constants and JSON documents that the built-in stack `https`, the agents and the command line share.
 
-The stack has two services, both of Caddy. The *proxies* serve the sites, on each of the *entry nodes*. The *certificate
-service* obtains their certificates. A *backend* is a user's service to which the proxies forward requests.
-
-The command line deploys the stack with its `Settings`. The agent on the node of the certificate service reads that
-service's files, and writes an `Offer` for the proxies and a `Report` for the managers, which the service hands out. The
-agent on the node of each proxy fetches the Offer.
+The stack has two services of Caddy: the proxies serve the sites, and the certificate service obtains their
+certificates.
 """
 
 from __future__ import annotations
@@ -60,7 +56,11 @@ class Offered(TypedDict):
 
 
 class Offer(TypedDict):
-    """What the proxies should serve."""
+    """What the proxies should serve.
+
+    The agent on the node of the certificate service writes it from that service's files. The service hands it out, and
+    the agent on each proxy's node fetches it.
+    """
 
     version: str  # of `config`
     config: dict[str, Any]  # the Caddyfile as JSON
@@ -79,7 +79,7 @@ class SiteReport(TypedDict):
 
 
 class Report(TypedDict):
-    """The state of the certificate service, without keys."""
+    """The state of the certificate service, without keys. The agent on its node writes this for the managers."""
 
     version: str  # that of the Offer
     sites: dict[str, SiteReport]

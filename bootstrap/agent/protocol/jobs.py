@@ -1,10 +1,6 @@
-"""The JSON documents about jobs that the command line exchanges with the agent, bootstrap's program on a manager.
+"""The JSON documents about the jobs of migrations and of `bootstrap run`.
 
-A *job* is a temporary swarm service with one task that runs once, either for `bootstrap run` or for a migration. A
-*migration* is a job that runs once for each release of a stack, before the stack is deployed. A *release* is one
-version of a stack's files and images.
-
-The command line starts a job with a `JobRequest`, and then polls its `JobState` until it has ended.
+The command line starts a job with a `JobRequest`, and polls its `JobState` until it has ended.
 """
 
 from __future__ import annotations

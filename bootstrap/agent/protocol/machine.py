@@ -1,23 +1,18 @@
-"""What each node reports to the managers about its own machine.
-
-A node connects to REPORT_PORT of each manager with TLS, in which both show their swarm certificates. It then sends one
-MachineReport in each line, as JSON. Nothing is sent back. A manager keeps only each node's last report, in memory.
-
-A connection that negotiates QUESTIONS by ALPN carries questions instead. Each line is a list of names of services and of
-images (REPOSITORY@DIGEST or REPOSITORY:TAG). The answer is a line with one boolean for each name: whether such a service
-exists, or a service has this image now. It is null if the manager cannot list the services.
-
-A *verb* is a command of the agent, which the command line calls. Keys that end in `_s` are seconds.
-"""
+"""What each node reports to the managers about its own machine. Keys that end in `_s` are seconds."""
 
 from __future__ import annotations
 
 from typing import Literal, TypedDict
 
+# A node connects to each manager with TLS, in which both show their swarm certificates. It then sends one MachineReport
+# in each line, as JSON. Nothing is sent back. A manager keeps only each node's last report, in memory.
 REPORT_PORT = 2378  # TCP, on the advertised address of each manager
 MAX_WORKERS = 1000  # the size of a cluster up to which everything has been measured
 REPORT_INTERVAL = 5.0  # seconds between two reports, unless something changes
 MAX_REPORT_BYTES = 128 << 10
+# A connection that negotiates this by ALPN carries questions instead of reports. Each line is a list of names of
+# services and of images (REPOSITORY@DIGEST or REPOSITORY:TAG). The answer is a line with one boolean for each name:
+# whether such a service exists, or a service has this image now. It is null if the manager cannot list the services.
 QUESTIONS = "bootstrap-names/1"
 PEER_QUESTIONS = "bootstrap-peers/1"  # likewise, for port_filter/sharing.py
 MAX_NAMES = 300  # of one question, so that the longest names fit into MAX_REPORT_BYTES

@@ -1,6 +1,6 @@
-"""The outline of a cluster: the part of its inventory that the health checks in agent/health need.
+"""The part of the inventory that the health checks need.
 
-The nodes do not have the inventory file, so the command line stores the outline with the settings of alerts.
+The nodes lack the inventory, so the command line stores this outline with the settings of alerts.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The *peers* of a host on `ssh`: the public addresses from which its port filter accepts the swarm's ports.
-
-Private networks are always accepted, so their addresses are never listed. The functions here read and write nothing.
-"""
+"""Work out the peers of a host's port filter. Private networks are always accepted, so they are never listed."""
 
 from __future__ import annotations
 

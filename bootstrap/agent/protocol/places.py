@@ -1,21 +1,7 @@
 """Work out in which volume or folder a service looks for its files, so that a change cannot hide them unnoticed.
 
-A *place* is a volume or a folder of a node. Most services look wherever a place is mounted. A database looks in one
-folder, which depends on its image, its variables and its command.
-
-The agent and the command line both describe a service as a `User`, so that a running service can be compared with the
-one in a compose file. A *source* is a volume's name or a path on the node. These keys of a User matter here:
-
-    targets   the source by path in the container, such as {"/data": "shop_db"}; "" for an anonymous volume
-    subpaths  by the same paths: the folder within the volume, if only that folder is mounted
-    mounts    the kind of each source with data, such as FOLDER for a writable bind mount
-    written   the sources that the service can change
-    settings  the result of `read_settings`, such as {"PGDATA": "/data/pg"}
-
-An *image volume* is the named volume that a service gets in place of an anonymous one, such as a `VOLUME` of its image.
-It has no home and counts as no data until it is *written*: until it has a file that is not unchanged from the image.
-Without `compose: true`, it belongs to one image, whose *mark* ends its name. Otherwise it would hide the files of the
-next image, which `docker stack deploy` shows.
+Most services look wherever a place is mounted. A database looks in one folder, which depends on its image, variables
+and command.
 """
 
 from __future__ import annotations
@@ -30,6 +16,9 @@ from .homes import FOLDER, ON_NODE, REMOTE, User, is_database_folder, is_tempora
 
 SHARED_FOLDERS = "bootstrap.shared-folders"  # a service's label: the folders that are the same on all nodes
 PER_NODE_VOLUMES = "bootstrap.per-node"  # a label of a global service: its volumes with `x-per-node`
+# An *image volume* is the named volume that a service gets in place of an anonymous one, such as a `VOLUME` of its
+# image. It has no home and counts as no data until it is *written*: until it has a file that is not unchanged from the
+# image.
 IMAGE_VOLUMES = "bootstrap.image-volumes"  # a label of containers: the paths of their image volumes
 ANY_VERSION = "*"  # in the folder of a PostgreSQL whose image does not show its version
 # The images of well-known databases. Only for some of them is it known where they keep their files.
@@ -103,7 +92,11 @@ def parse_image_volumes(labels: Mapping[str, str]) -> list[str]:
 
 
 def mark_image(image: str) -> str:
-    """Return the end of the names of the volumes that belong to this image."""
+    """Return the end of the names of the volumes that belong to this image.
+
+    Without `compose: true`, an image volume belongs to one image. Otherwise it would hide the files of the next image,
+    which `docker stack deploy` shows.
+    """
     return f".image-{zlib.crc32(image.encode()):08x}"
 
 

@@ -1,7 +1,4 @@
-"""Decide which published ports swarm refuses to give to two services.
-
-A port is its number, its protocol, and whether the routing mesh serves it. After JSON, it is a list and not a tuple.
-"""
+"""Decide which published ports swarm refuses to give to two services."""
 
 from __future__ import annotations
 
@@ -10,7 +7,7 @@ from typing import Any
 
 from .report import Port
 
-Claims = Mapping[str, Sequence[Sequence[Any]]]  # the ports of services, by name
+Claims = Mapping[str, Sequence[Sequence[Any]]]  # by service; after JSON, each `Port` is a list and not a tuple
 
 
 def collide(port: Sequence[Any], other: Sequence[Any]) -> bool:

@@ -1,9 +1,4 @@
-"""Removes secrets from the errors of engines and tasks, from the logs of failed tasks, and from dumps.
-
-A spelling is one way in which a program can write a secret, such as quoted or URL-encoded. A mark is the text that
-replaces it: `<redacted>`, or `${NAME}` for the value of a variable. A cut is a `...` at which a text was shortened. The
-parameter `shortest` is the length below which a text does not count as a secret.
-"""
+"""Remove secrets from the errors of engines and tasks, from the logs of failed tasks, and from dumps."""
 
 from __future__ import annotations
 
@@ -30,7 +25,7 @@ MIN_SECRET_CHARS = 4
 _MIN_PASSWORD_CHARS = 3  # of a variable whose name suggests a secret
 _MIN_VALUE_CHARS = 8  # of other values. Shorter ones, such as `true` or a port, also occur by chance
 _MARK = r"\$\{\w+\}|<redacted>"
-_CUT = r" ?(?:\.{3,}|…) ?"
+_CUT = r" ?(?:\.{3,}|…) ?"  # where a text was shortened
 _MAX_CUTS = 4  # at each end of a text, which limits the cost for one with many dots
 # The options of mounts and log drivers that say where a fault is, and that are no secrets.
 _READABLE_OPTION = r"(?:.*[-_])?(?:addr|address|ip|host|url|device|type|user|username|domain|region|group|driver)"
@@ -45,7 +40,11 @@ class _Span(NamedTuple):
 
 
 class Secrets:
-    """Collects secrets, and replaces them in texts. `public` are texts that stay, even if a secret is a part of them."""
+    """Collects secrets, and replaces them in texts. `public` are texts that stay, even if a secret is a part of them.
+
+    A `mark` is the text that replaces a secret: `<redacted>`, or `${NAME}` for the value of a variable. `shortest` is
+    the length below which a text counts as no secret. A *spelling* is one way to write a secret, such as URL-encoded.
+    """
 
     def __init__(self, public: Iterable[str] = ()) -> None:
         self._public = [text for text in public if text]

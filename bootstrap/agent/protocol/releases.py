@@ -1,8 +1,4 @@
-"""The JSON documents about releases, rollbacks and restarts that the command line and a manager's agent exchange.
-
-A *release* is one deployed version of a stack: its compose files and built images. `bootstrap up` creates releases, and
-`bootstrap rollback` returns to an earlier one.
-"""
+"""The JSON documents about releases, rollbacks and restarts that the command line and a manager's agent exchange."""
 
 from __future__ import annotations
 

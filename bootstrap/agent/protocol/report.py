@@ -1,11 +1,4 @@
-"""The answer of the agent's command `status`: what one node knows about itself and, as a manager, about the swarm.
-
-The agent (bootstrap's program on each node) prints a `Report` as JSON.
-
-The *store* is where the managers keep shared documents, such as a bucket. The *control object* is the document there
-that identifies the swarm. An *instance* is the provider's ID of a machine. A stack's *release* is one deployed version
-of that stack.
-"""
+"""The answer of the verb `status`: what one node knows about itself and, as a manager, about the swarm."""
 
 from __future__ import annotations
 
@@ -85,9 +78,9 @@ class Beat(TypedDict, total=False):
     """The heartbeat that a manager writes to the store every few seconds."""
 
     n: int  # increases with each heartbeat
-    disk_free: int
+    disk_free: int  # bytes
     disk_total: int
-    raft_restarts: int  # in the last minutes
+    raft_restarts: int  # the unplanned stops of its raft node in the last minutes
     serves: bool  # its engine answers as a manager
     locked: bool  # present only if its agent cannot unlock the engine
     led: str  # its own node ID if it has a leader, else empty

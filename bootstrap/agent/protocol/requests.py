@@ -1,11 +1,4 @@
-"""The JSON requests that the command line sends on stdin to the agent, bootstrap's program on the nodes.
-
-verbs.py says which of the agent's commands (*verbs*) takes which request.
-
-The *control object* is the stored document that identifies the swarm, and its *generation* is the version that a write
-must name. A *release* is one deployed version of a stack. A *migration* is a service that runs once as a job, before
-the services that wait for it.
-"""
+"""The JSON requests that the command line sends to the agent on stdin. verbs.py says which verb takes which."""
 
 from __future__ import annotations
 

@@ -1,17 +1,8 @@
-"""The subcommands (*verbs*) of the agent, the program on each node, in the order of its help.
+"""Declare the verbs of the agent, in the order of its help.
 
-The command line runs a verb as `agent.pyz VERB ARGUMENT… --expect=VERSION`, which only an agent of that version accepts.
-A verb is declared as:
+A declaration has this form. Where a type is a plain dict, the comment beside it names its keys.
 
     NAME: Verb[Request, Answer] = Verb(words, help text, function, *arguments)
-
-`Request` is the type of the JSON on stdin, or None, and `Answer` the type of the JSON on stdout. Where one of them is a
-plain dict, the comment beside the declaration names its keys. An answer of the type `Done` is one key with a boolean,
-such as {"left": true}.
-
-A `Verb` is a string, so the command line passes it as an argument. The agent builds its parser from VERBS, and imports
-a function only when its verb runs. A *variant* is a flag or a first argument with a function of its own, such as `job
-start`.
 """
 
 from __future__ import annotations
@@ -38,6 +29,10 @@ class Verb(str, Generic[Request, Answer]):  # noqa: SLOT000 - a subclass of str 
 
     `function` is `module:name` in `bootstrap.agent`. It gets the context, then the `arguments`: options by keyword, and
     the others in their order. It returns the answer, or None for {"done": true}.
+
+    A verb is a string, so the command line passes it as an argument: `agent.pyz VERB ARGUMENT… --expect=VERSION`. Only
+    an agent of that version accepts this. The agent builds its parser from VERBS, and imports a function only when its
+    verb runs.
     """
 
     def __new__(cls, words: str, *_: Any) -> Any:
@@ -220,7 +215,6 @@ LIST_WRITTEN: Verb[None, dict[str, dict[str, str]]] = Verb(
 READ_STATES: Verb[dict[str, list[list[str]]], dict[str, list[str]]] = Verb(
     "read-states", "print whether volumes and folders have files; JSON on stdin", "reports.states:read_states", STDIN
 )
-# The home of a volume is the node or disk that has its data.
 APPLY_HOMES: Verb[None, Done] = Verb(
     "apply-homes", "label the homes of volumes, and pin their services", "leader.homes:apply_homes"
 )
@@ -490,7 +484,6 @@ SEND_WORD: Verb[None, Done] = Verb(
 AWAIT_WORD: Verb[None, dict[str, str]] = Verb(
     "await-word", "print the address from which a word arrives", "port_filter.nat:await_word", _WORD, _TIMEOUT
 )  # answer: source
-# The control object is the cluster's shared JSON document.
 READ_CONTROL: Verb[None, answers.StoredControl] = Verb(
     "control",
     "print the control object; --swap replaces it; JSON on stdin",
