@@ -1,8 +1,6 @@
-"""The interface to a cluster's store, which has the control object, the secrets, the audit trail and health reports.
+"""The interface to a cluster's store, which has the control object, the secrets, the audit trail and the beats.
 
-The *control object* is the JSON document that identifies the cluster's swarm. Its `phase` says whether the swarm exists
-yet, and its *generation* is the version that compare-and-swap checks. A *beat* is a manager's periodic health report.
-Each kind of provider has its own store: objects.py on a cloud, directory.py on `local`, and swarm.py on `ssh`.
+objects.py implements it for the clouds, directory.py for `local`, and swarm.py for `ssh`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Write and read the file of a backup of the swarm.
-
-A backup is a tar file. `backup.json` describes it, and `swarm.tar.gz` is the engine's directory `swarm` with the keys of
-the swarm. With `autolock`, these keys are encrypted with the unlock key, which is not in the backup.
-"""
+"""Write and read the tar file of a backup of the swarm."""
 
 from __future__ import annotations
 
@@ -17,6 +13,8 @@ from bootstrap.agent.protocol.answers import Backup
 
 FORMAT = 1
 DESCRIPTION = "backup.json"
+# The engine's directory `swarm`, with the keys of the swarm. With `autolock`, they are encrypted with the unlock key,
+# which is not in the backup.
 ARCHIVE = "swarm.tar.gz"
 
 

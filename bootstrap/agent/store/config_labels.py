@@ -1,8 +1,4 @@
-"""Keep JSON values in the labels of a swarm's config objects.
-
-The engine only changes a config object if the request names its current version, which is a compare-and-swap. A lost race
-raises StaleWrite, and all other errors of the engine StoreUnavailable.
-"""
+"""Keep JSON values in the labels of a swarm's configs, which the engine changes only by compare-and-swap."""
 
 from __future__ import annotations
 
@@ -26,7 +22,10 @@ class Lookup(NamedTuple):
 
 
 class ConfigLabels:
-    """Finds, creates and updates config objects that have one value in a label."""
+    """Finds, creates and updates config objects that have one value in a label.
+
+    A lost race raises StaleWrite, and all other errors of the engine StoreUnavailable.
+    """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine

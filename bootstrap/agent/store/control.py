@@ -1,32 +1,7 @@
-"""The rules for changing the control object, the shared JSON document that identifies the cluster's swarm.
+"""The rules for changing the control object.
 
-Each rule is a pure function that takes a control object and returns the changed one, or an equal one if nothing is left
-to do. `swap` stores the result by compare-and-swap. After an unknown outcome, it reads the object again and calls the
-same rule once more. The object's `phase` changes like this:
-
-    EMPTY       the command line has created the object (`new`)
-    CLAIMED     one manager, the `holder`, has won the right to create the swarm (`claim`, `take_over`)
-    FORMED      the holder has created the swarm (`publish`); the swarm's leader keeps the object up to date (`refresh`)
-    RECOVERING  one manager continues the swarm alone (`begin_recovery`), until `end_recovery` or `cancel_recovery`
-    DESTROYED   a tombstone
-
-The `epoch` increases with each claim and recovery. An *instance* is the provider's ID of a machine. A *seat* is a
-machine's permission to join as a manager: it calls `take_seat` before it joins, and `fill_seat` afterwards.
-
-A *lease* lets one process at a time change managers (the key `change`) or rotate secrets (`rotation`). For managers, a
-process calls `begin_change`, `renew_change` while it works, and `end_change`. If it stops renewing, the leader calls
-`break_change`, makes sure that the process's late requests fail, and then calls `end_broken`.
-
-These keys of the object are changed here too:
-
-    managers  the members of raft, each with its `instance`, `node_id` and `address`
-    seats     by instance: its `address`, and its `node_id`, which is None until it has joined
-    removed   the IDs of the last removed nodes, which must join again as new nodes
-    held      by the instance of a node that leaves: the availability (such as drain) that its successor gets
-    secrets   pointers to the present versions of the join tokens and the unlock key
-    machines  on ssh: all hosts, by instance
-    adopt     on ssh: the ID of an existing swarm to publish; `established` is then set
-    forced    the last epoch that began because a person had forced a manager to continue alone
+Each rule is a pure function that returns the changed object, or an equal one if nothing is left to do. So `swap`, which
+stores the result, can repeat a rule after an unknown outcome.
 """
 
 from __future__ import annotations
@@ -218,7 +193,11 @@ def refresh(control: Control, managers: Iterable[RaftMember], facts: Published) 
 
 
 def begin_change(control: Control, lease: ChangeLease) -> Control:
-    """Take the lease for changing managers. Raises Refused if another lease is held, or this one was broken."""
+    """Take the lease for changing managers. Raises Refused if another lease is held, or this one was broken.
+
+    The holder calls `renew_change` while it works, and then `end_change`. If it stops renewing, the leader calls
+    `break_change`, makes sure that the holder's late requests fail, and then calls `end_broken`.
+    """
     held = control["change"]
     if not held:
         return {**control, "change": lease}

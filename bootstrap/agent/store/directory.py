@@ -1,10 +1,7 @@
-"""The cluster's store, implemented as a directory that all hosts share.
+"""The store as a directory that all hosts share.
 
-A store keeps the control object (the JSON document that identifies the swarm), secrets, the audit trail, backups, and
-the managers' health reports (*beats*). The base class `Store` documents the methods, which raise StoreUnavailable.
-
-There are no locks, because a frozen host could keep one forever. Instead, each version is a new file, which is
-published with link(). That fails if another writer has created the same version first.
+There are no locks, because a frozen host could keep one forever. Each version is a new file, created with link(), which
+fails if another writer was faster.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The user's commands that store the unlock key of a cluster on ssh (`swarm.unlock_key`), which has no store for it.
+"""Run the user's commands that save and load the unlock key on `ssh` (`swarm.unlock_key`).
 
-A command is a list of words and runs without a shell. The key is passed on stdin and stdout only, never on a disk.
+They run without a shell. The key passes only through stdin and stdout, never through a disk.
 """
 
 from __future__ import annotations

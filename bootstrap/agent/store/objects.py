@@ -1,11 +1,4 @@
-"""The store on a cloud: objects in a bucket, and secrets in the cloud's own service for them.
-
-`ObjectStore` decides what is stored under which key, for all clouds. `CloudStores` is the few calls that it needs from
-one cloud; aws/stores.py and gcp/stores.py implement them.
-
-The control object is the JSON document that identifies the cluster's swarm. Its generation is the tag of its object in
-the bucket. It only says which version of each join token is valid; the tokens themselves are secrets.
-"""
+"""The store on a cloud: objects in a bucket, and secrets in the cloud's own service for them."""
 
 from __future__ import annotations
 
@@ -35,6 +28,8 @@ class CloudStores(Protocol):
 
     Each raises StoreUnavailable if there is no usable answer. After a write, the outcome is then unknown. A tag
     identifies a version of an object.
+
+    aws/stores.py and gcp/stores.py implement it for the nodes.
     """
 
     def get(self, key: str) -> tuple[bytes, str] | None:
@@ -63,7 +58,10 @@ class CloudStores(Protocol):
 
 
 class ObjectStore(Store):
-    """Keeps `CLUSTER/control/cluster.json`, `CLUSTER/audit/…`, `CLUSTER/health/…` and `CLUSTER/backup/…`."""
+    """Keeps `CLUSTER/control/cluster.json`, `CLUSTER/audit/…`, `CLUSTER/health/…` and `CLUSTER/backup/…`.
+
+    The generation of the control object is its tag in the bucket.
+    """
 
     def __init__(self, stores: CloudStores, cluster: str) -> None:
         self._stores = stores

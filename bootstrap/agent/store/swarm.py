@@ -1,17 +1,4 @@
-"""Keep the cluster's shared state in the swarm itself: the `Store` for ssh, whose hosts share nothing else.
-
-The main part of that state is the *control object*, the JSON document that identifies the swarm. It can be in four
-places:
-
-- A file on the first manager, until that manager has created the swarm and *published* it by writing its ID there.
-- From then on, a label of a Docker config. The engine only changes that if the request names its current version (the
-  *generation*), which is a compare-and-swap. Only managers can read it.
-- A *copy* on each machine, for the time when the machine is not a manager or its engine is off.
-- An *invitation* in memory, which the command line brings from a manager to a host that should join.
-
-Each manager's health report (its *beat*) is a label of another config. Join tokens are not written anywhere, since a
-manager can read them from the swarm. The unlock key is saved and loaded by commands that the user has configured.
-"""
+"""The store on `ssh`. It is in the swarm itself, because the hosts share nothing else."""
 
 from __future__ import annotations
 
@@ -48,6 +35,16 @@ class SwarmStore(Store):
 
     A secret has only one version: the one that is valid in the swarm. `unlock_key` has the inventory's commands that
     save and load the unlock key.
+
+    The control object can be in four places:
+
+    - A file on the first manager, until that manager has published the swarm.
+    - From then on, a label of a Docker config, whose version is the generation. Only managers can read it.
+    - A *copy* on each machine, for the time when the machine is not a manager or its engine is off.
+    - An invitation in memory, on a host that should join.
+
+    Each beat is a label of another config. Join tokens are not written anywhere, since a manager can read them from the
+    swarm.
     """
 
     in_engine = True
