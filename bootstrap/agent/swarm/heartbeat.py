@@ -1,25 +1,7 @@
-"""Health reports: each manager reports its own state, because swarm may show an unhealthy manager as reachable.
+"""Send and judge the managers' beats, in which each reports its own health.
 
-A manager with a full disk restarts its raft node again and again. Swarm shows it as reachable for seconds at a time,
-and swarm's own protection of the quorum relies on that. So each manager reports its free disk space and the number of
-restarts of its raft node every few seconds. A manager that stops reporting counts as unhealthy too.
-
-A *beat* is one such report, written to the store that all managers share. `Heartbeat` sends this manager's beats, and
-`Heartbeats` judges those of all managers. The *health window* is the time for which a manager must be healthy to count
-as stable.
-
-The main loop gives `Heartbeat` the engine's state (`observe`) and its raft group (`note_quorum`), and calls `beat`.
-A beat has these keys:
-
-    n                       a counter, by which readers see that the beat is new
-    disk_free, disk_total   bytes
-    raft_restarts           the recent unplanned stops of the raft node
-    serves                  whether the engine is an active manager
-    led                     the manager's own node ID if it has a leader, else ""
-    leader, members         the node IDs of its leader and raft group; only if it has a leader
-    forced                  only if that group has left the other managers behind, see split.py
-    engine                  the engine's version
-    locked                  only if the agent has failed to unlock the engine
+Swarm's view is not enough: a manager with a full disk keeps restarting its raft node, yet is shown as reachable for
+seconds at a time. Swarm's protection of the quorum relies on that view.
 """
 
 from __future__ import annotations
@@ -36,6 +18,7 @@ from bootstrap.agent.guard import Raft
 from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.this_node import Local
 
+# The *health window* is the time for which a manager must be healthy to count as stable.
 _STOP_WINDOWS = 10  # health windows for which a stop of the raft node counts: ten minutes in production
 # A report is too old after this many sampling intervals: 45 seconds in production, less than a health window.
 _MAX_SILENT_SAMPLES = 4.5
@@ -254,7 +237,7 @@ class Heartbeats:
         return gone
 
     def ailment(self, instance: str, now: float) -> str:
-        """Return why a manager is unhealthy, or ""."""
+        """Return why a manager is unhealthy, or "". One that has stopped reporting is unhealthy too."""
         silence = self._silence(instance, now)
         if silence:
             return silence

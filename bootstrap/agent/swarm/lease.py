@@ -1,22 +1,4 @@
-"""The lease that allows only one membership change at a time, and the fence against a holder that was only frozen.
-
-The lease is the entry `change` in the control object, the cluster's shared document. The *guard* is guard.py, which
-decides whether the quorum allows a change. `reach` names a point at which tests interrupt the agent.
-
-The lease is None if it is free, else {"id", "instance", "node_id"}, with `broken` once it is being ended. The `rules`
-return a changed control object, and `rules.swap` stores such a change with compare-and-swap.
-
-A holder that does not renew its lease counts as dead. It may only be frozen, and later continue with an outdated
-decision. Therefore both sides keep an order:
-
-- To demote a node, the holder reads the node's version, then checks its lease, then asks the guard, and sends the
-  change with that version.
-- To end a lease of another manager, the leader marks it as broken, then commits a write to the node that the lease
-  names, which gives the node a new version, and only then frees the lease.
-
-So the swarm refuses whatever the old holder sends later, and the next holder's guard sees what was committed before.
-This requires that all agents of a cluster keep the order; they have the same version except during an upgrade.
-"""
+"""The lease that allows only one membership change at a time, and the fence against a holder that was only frozen."""
 
 from __future__ import annotations
 
@@ -45,6 +27,17 @@ class Lease:
 
     `node_id` is the node that may be demoted, or "" for a restart of an engine. A restart cannot be fenced and needs no
     fence: a manager that was frozen has reported no health and therefore does not count as stable.
+
+    A holder that does not renew its lease counts as dead. It may only be frozen, and later continue with an outdated
+    decision. Therefore both sides keep an order:
+
+    - To demote a node, the holder reads the node's version, then checks its lease, then asks the guard, and sends the
+      change with that version.
+    - To end the lease, the leader's `LeaseBreaker` marks it as broken, then gives the node a new version (`fence`), and
+      only then frees the lease.
+
+    So the swarm refuses whatever the old holder sends later, and the next holder's guard sees what was committed
+    before. All agents of a cluster must keep this order; they have the same version except during an upgrade.
     """
 
     def __init__(self, context: Context, by: str, instance: str, node_id: str = "") -> None:

@@ -1,13 +1,4 @@
-"""Store the settings and the state of a feature, such as alerts or backups, in swarm configs.
-
-Workers cannot read these configs. A feature has two of them, each with a JSON document:
-
-- The *settings* come from the inventory, and are the data of a config. That data cannot change, so new settings are a
-  new config, and the newest one applies.
-- The *ledger* is the state that the swarm's leader keeps, such as the open alerts or the results of backups. It is
-  stored in a label of the second config. The engine changes labels only if the request names the config's present
-  version, so a former leader cannot overwrite the ledger.
-"""
+"""Store the settings and the ledger of alerts or backups in swarm configs, which workers cannot read."""
 
 from __future__ import annotations
 
@@ -41,6 +32,10 @@ class Configs(Generic[Settings, Ledger]):
 
     `feature` is its name, such as "backups", and `key` is the inventory's key that enables it, such as "backup.data".
     `parse` turns the stored JSON object, or None if there is none, into a ledger with all defaults.
+
+    The settings are the data of a config. That cannot change, so new settings are a new config, and the newest one
+    applies. The ledger is a label of a second config. The engine changes labels only if the request names the config's
+    present version, so a former leader cannot overwrite the ledger.
     """
 
     def __init__(self, feature: str, key: str, parse: Callable[[dict[str, Any] | None], Ledger]) -> None:

@@ -1,19 +1,4 @@
-"""Read, identify and change the nodes of the swarm, on a manager.
-
-An *instance* is the provider's ID of a machine. `machines` is the provider's list of machines, by instance. `control`
-is the cluster's shared JSON document. Under `seats`, each manager records its own address and node ID, by instance.
-
-`identify` finds out which machine each node runs on. No single source is enough for that:
-
-1. A seat is reliable, but only managers have one.
-2. The engine's label with its instance (`Node.claim`) can belong to another node. A manager that becomes the leader
-   while it forwards a worker's session takes that session for its own. The swarm then shows the worker's hostname and
-   engine labels for the manager, until the manager's engine opens a new session. Its node ID and address stay right.
-3. A worker's address is only the source address of its connection. It may be a second address of the machine, or the
-   address of a router (NAT). So it is compared with all addresses that the provider has on record for a machine.
-4. The node label `bootstrap.instance` can only be written by managers. They write it if the address matches, or if the
-   command line has asked the machine itself for its node ID over SSH.
-"""
+"""Read, identify and change the nodes of the swarm, on a manager."""
 
 from __future__ import annotations
 
@@ -50,7 +35,7 @@ DEADLINE = "bootstrap.deadline"  # when the tasks must have ended, because the g
 _ELECTION_TIMEOUT = 60.0  # seconds in which the managers elect a leader
 _MAX_VERSIONS = 10  # the most versions of the agent that a node's label lists
 _MAX_TRIES = 50  # each conflict means that another writer succeeded, and as many may remove nodes in parallel
-Machines = Optional[dict[str, Machine]]  # None: the provider gave no answer
+Machines = Optional[dict[str, Machine]]  # the provider's list, by instance; None if it gave no answer
 
 
 class Node(NamedTuple):
@@ -284,7 +269,20 @@ def set_availability(engine: Engine, node_id: str, availability: str, hold: bool
 
 
 def identify(control: Control, nodes: Iterable[Node], machines: Machines = None) -> list[Node]:
-    """Return the nodes with `instance` and `sure`, and with a corrected hostname if the swarm shows another node's."""
+    """Return the nodes with `instance` and `sure`, and with a corrected hostname if the swarm shows another node's.
+
+    No single source shows which machine a node runs on:
+
+    1. A seat is reliable, but only managers have one.
+    2. The engine's label with its instance (`Node.claim`) can belong to another node. A manager that becomes the leader
+       while it forwards a worker's session takes that session for its own. The swarm then shows the worker's hostname
+       and engine labels for the manager, until the manager's engine opens a new session. Its node ID and address stay
+       right.
+    3. A worker's address is only the source address of its connection. It may be a second address of the machine, or
+       that of a router (NAT). So it is compared with all addresses that the provider has on record for a machine.
+    4. The node label `bootstrap.instance` can only be written by managers. They write it if the address matches, or if
+       the command line has asked the machine itself for its node ID over SSH.
+    """
     seated = holders(control, machines or {})
     return [_identified(node, seated.get(node.id), machines or {}) for node in nodes]
 

@@ -1,8 +1,4 @@
-"""Read the specs of services and tasks.
-
-A spec stays the complete map of the Engine API, because a write replaces all of it: a field that we dropped would be
-removed from the service. The engine leaves out most fields that are empty or 0, and sends null for some others.
-"""
+"""Read the specs of services and tasks."""
 
 from __future__ import annotations
 
@@ -11,6 +7,8 @@ from typing import Any, NamedTuple
 
 from bootstrap.agent.protocol.homes import drop_pins, format_pin, list_pinned
 
+# A spec stays the complete map of the Engine API, because a write replaces all of it: a field that we dropped would be
+# removed from the service. The engine leaves out most fields that are empty or 0, and sends null for some others.
 Spec = dict[str, Any]
 NAMESPACE = "com.docker.stack.namespace"  # Docker's label with the name of an object's stack
 
@@ -170,10 +168,7 @@ def with_constraints(spec: Spec, rules: list[str]) -> Spec:
 
 
 def with_pins(spec: Spec, homed: Container[str]) -> Spec:
-    """Return the spec with a pin for each volume in `homed` that it mounts. A global service stays free.
-
-    A *pin* is the constraint that keeps a service on the node with the volume's data.
-    """
+    """Return the spec with a pin for each volume in `homed` that it mounts. A global service stays free."""
     template = template_of(spec)
     mounted = {mount.get("Source") or "" for mount in template.mounts if mount.get("Type") == "volume"}
     missing = sorted(volume for volume in mounted - set(list_pinned(template.constraints)) if volume in homed)

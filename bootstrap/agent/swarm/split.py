@@ -1,23 +1,8 @@
 """Detect that the swarm has split into two sides with a leader each, and decide which side keeps the cluster.
 
 A split follows `docker swarm init --force-new-cluster` on a manager that is only cut off from the others (a *forced*
-manager). Both sides then have the same swarm ID and accept writes. A side can only see the other one through the
-managers' health reports in the store.
-
-The other managers keep sending raft messages to the forced one. As soon as it gets one, it answers that the sender was
-removed, and the sender deletes its raft log (swarmkit's `ProcessRaftMessage`). So the forced manager may have the only
-log at any moment, and no report can prove otherwise. Therefore it never gives up by itself. The larger side removes it
-from its raft group, which ends these messages and needs a quorum, and only then lists it as removed.
-
-A *rival* is a manager that reports another raft group with its own leader. The published managers that a forced manager
-has dropped from its raft group are *left behind*. Each manager remembers the other side for as long as it is absent,
-because a rival that falls silent can return with its log. There are three cases:
-
-- Managers left behind, but no rival now: this side was forced. It may not lead until the others are known to have no
-  quorum, and no newer data.
-- Another side: only one with more than half of the seats may lead. It removes the other side once the split has lasted
-  for the `dead` timer. A side whose machines are all deleted does not prevent the remaining one from leading.
-- Neither: all is normal.
+manager). Both sides then have the same swarm ID and accept writes. They see each other only through the beats in the
+store.
 """
 
 from __future__ import annotations
@@ -100,7 +85,17 @@ def require_no_split(context: Context, control: Control, all_nodes: Sequence[Nod
 
 
 class SplitWatch:
-    """Follows the other managers' reports. All times are those of this machine's monotonic clock."""
+    """Follows the other managers' reports. All times are those of this machine's monotonic clock.
+
+    A *rival* is a manager that reports another raft group with its own leader. Each manager remembers the other side
+    for as long as it is absent, because a rival that falls silent can return with its log.
+
+    The other managers keep sending raft messages to the forced one. As soon as it gets one, it answers that the sender
+    was removed, and the sender deletes its raft log (swarmkit's `ProcessRaftMessage`). So the forced manager may have
+    the only log at any moment, and no report can prove otherwise. Therefore it never gives up by itself. The larger
+    side removes it from its raft group, which ends these messages and needs a quorum, and only then lists it as
+    removed.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -138,6 +133,12 @@ class SplitWatch:
 
         `read_machines` returns the provider's machines by instance, or None if they are unknown. It is only called if
         this side cannot lead and no rival reports.
+
+        - If this side has left managers behind, but has no rival now, it was forced. It may not lead until the others
+          are known to have no quorum, and no newer data.
+        - Of two sides, only one with more than half of the seats may lead. It removes the other once the split has
+          lasted for the `dead` timer. A side whose machines are all deleted does not prevent the remaining one from
+          leading.
         """
         raft = describe_raft(all_nodes)
         left_behind = find_left_behind(control, all_nodes)

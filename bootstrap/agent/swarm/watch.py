@@ -1,17 +1,4 @@
-"""Sample the managers over time, and ask the guard (guard.py, the rules of the quorum) whether one may be removed now.
-
-The agent's main loop keeps a `Watch` and calls `sample` regularly. `Watch.refusal` says why a manager must stay, or
-returns None. `History` keeps the samples. A manager is:
-
-- a *member* while its node is in the raft group;
-- *stable* if it was healthy in every sample of a window of time (the `stable` timer);
-- *bad* while swarm shows it as down or unreachable, and *dead* once it has been bad for the `dead` timer;
-- *ailing* if swarm shows it as healthy, but its own health reports (heartbeat.py) say otherwise. Except on ssh, a
-  worker's machine may not write such reports, so a worker that a person has promoted needs none.
-
-`proven` are the IDs of nodes whose machine is certainly gone, and an *instance* is the ID of a machine. `control` is
-the cluster's shared document, which has the timers and the wanted number of managers.
-"""
+"""Sample the managers over time, and ask the guard whether one may be removed now."""
 
 from __future__ import annotations
 
@@ -131,7 +118,14 @@ class History:
 
 
 class Watch:
-    """Samples the nodes and reads the managers' health reports. `heartbeat` also sends ours with each sample."""
+    """Samples the nodes and reads the managers' health reports. `heartbeat` also sends ours with each sample.
+
+    A manager is *bad* while swarm shows it as down or unreachable, and *dead* once it has been bad for the `dead`
+    timer. It is *ailing* if its own reports say that it is unhealthy, whatever swarm shows. Except on ssh, a worker's
+    machine may not write such reports, so a worker that a person has promoted needs none.
+
+    The parameter `proven` has the IDs of the nodes whose machine is certainly gone.
+    """
 
     def __init__(self, context: Context, control: Control, heartbeat: Heartbeat | None = None) -> None:
         self._context = context
