@@ -1,9 +1,4 @@
-"""What the errors of GET /distribution/IMAGE/json mean. The engine asks the registry, with its own mirrors, proxies and CAs.
-
-From Docker 20.10 to 29, the status follows from the error code in the registry's answer: 404 for MANIFEST_UNKNOWN and
-NAME_UNKNOWN, 401 for UNAUTHORIZED, 403 for DENIED and 429 for TOOMANYREQUESTS. All else has 500: a registry that is not
-reachable, a proxy's error page, a code that Docker does not know, and a login that fails before the request is sent.
-"""
+"""Interpret the errors of GET /distribution/IMAGE/json, with which the engine asks a registry."""
 
 from __future__ import annotations
 
@@ -11,6 +6,10 @@ import re
 
 from .api import EngineError
 
+# The engine asks with its own mirrors, proxies and CAs. From Docker 20.10 to 29, its status follows from the error code
+# in the registry's answer: 404 for MANIFEST_UNKNOWN and NAME_UNKNOWN, 401 for UNAUTHORIZED, 403 for DENIED and 429 for
+# TOOMANYREQUESTS. All else has 500: a registry that is not reachable, a proxy's error page, a code that Docker does not
+# know, and a login that fails before the request is sent.
 _NEEDS_LOGIN = re.compile(r"unauthorized|denied|no basic auth credentials", re.IGNORECASE)
 _MISSING_IN_HARBOR = re.compile(r"unknown: (artifact|repository) \S+ not found")  # it has its own code, NOT_FOUND
 

@@ -1,16 +1,7 @@
 """Check a configuration with dockerd without touching the running engine, and repair an engine that does not start.
 
-This file imports nothing of `bootstrap`: the command line also sends its text to machines whose agent may not work.
-
-daemon.json combines the host's own settings with those of the inventory. Labels in it record what bootstrap has added.
-"Ours" means added by bootstrap, and "the host's own" means set by the host's operator.
-
-The file has three parts:
-
-- Checks: `refusal` lets dockerd validate a file, and `rehearse` starts a test engine. `find_refusal` does both for new
-  settings. Each returns the reason against the configuration, or "".
-- Settings: `host_settings` extracts the host's own from a daemon.json, and `merge_settings` adds the inventory's.
-- Repair: `repair_engine` restarts an engine that its configuration keeps from starting. `main` serves the command line.
+This file imports nothing of `bootstrap`, because the command line also sends its text to machines whose agent may not
+work.
 """
 
 from __future__ import annotations
@@ -28,6 +19,7 @@ if TYPE_CHECKING:
 UNIT = "docker.service"
 # After many failures of the engine, systemd refuses to start these units until they are reset.
 FAIL_TOGETHER = (UNIT, "docker.socket", "bootstrap-boot.service")
+# Combines the host's own settings, which its operator has set, with the inventory's. Labels record what we have added.
 CONFIG = "/etc/docker/daemon.json"
 AGENT = "/etc/bootstrap/agent.json"  # its key "daemon" has the inventory's settings for the engine
 SCRIPT = "/var/lib/bootstrap/node.sh"  # the script of the first boot; the next boot runs it again if it has failed

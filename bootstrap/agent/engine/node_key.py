@@ -1,8 +1,6 @@
 """Decrypt a manager's node key with the unlock key of an autolocked swarm.
 
-`swarm-node.key` has the node's TLS key and, in its headers, the keys of the raft log. An engine that is started with
-`--force-new-cluster` cannot be given an unlock key (moby/moby#36852), so the file must not be encrypted then. The engine
-encrypts it again as soon as it has read the swarm's settings.
+An engine that is started with `--force-new-cluster` cannot be given an unlock key (moby/moby#36852).
 """
 
 from __future__ import annotations
@@ -36,7 +34,11 @@ def is_encrypted(text: str) -> bool:
 
 
 def decrypt(text: str, unlock_key: str) -> str:
-    """Return the node key without encryption. Raises ValueError if this is the wrong unlock key."""
+    """Return the node key without encryption. Raises ValueError if this is the wrong unlock key.
+
+    `text` is the file `swarm-node.key`, which has the node's TLS key and, in its headers, the keys of the raft log. The
+    engine encrypts it again as soon as it has read the swarm's settings.
+    """
     match = _PEM.search(text)
     if match is None:
         return text

@@ -1,8 +1,4 @@
-"""Control the Docker engine through systemd. `Service` says what each method does; `SystemdService` implements it.
-
-The agent is this project's program on each node. It runs once for each command, and also permanently as
-bootstrap-agent.service; that process is the "resident agent".
-"""
+"""Control the Docker engine through systemd. `Service` says what each method does; `SystemdService` implements it."""
 
 from __future__ import annotations
 

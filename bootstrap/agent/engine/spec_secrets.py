@@ -1,12 +1,4 @@
-"""Find the secrets in the spec of a task, so that they can be removed from the engine's errors, which can repeat them.
-
-A spec does not show which part of a command came from a compose variable. So each deployment stores the variables of
-its stack in swarm configs, as *lines* `NAME=value`. For a stack whose variables were never stored, each whole command
-word and path is stored instead, as an *unexplained* line `=text`.
-
-`Secrets` collects texts, and later replaces each of them in a message by a placeholder, such as `${NAME}`. A `template`
-is the `TaskTemplate` of a service or the `Spec` of a task, as the engine returns it.
-"""
+"""Find the secrets in the spec of a task, so that they can be removed from the engine's errors, which can repeat them."""
 
 from __future__ import annotations
 
@@ -56,7 +48,11 @@ def add_values(secrets: Secrets, lines: Iterable[str]) -> None:
 
 
 class Values:
-    """The stored variables of stacks, from lines `NAME=value`."""
+    """The stored variables of stacks, from lines `NAME=value`.
+
+    A spec does not show which part of a command came from a compose variable. So each deployment stores the variables
+    of its stack in swarm configs. If they were never stored, the lines of `list_unexplained` are stored instead.
+    """
 
     def __init__(self, lines: Iterable[str] = ()) -> None:
         self._secrets = {line: Secrets() for line in lines}
@@ -72,7 +68,8 @@ class Values:
 def collect_secrets(template: Mapping[str, Any], values: Values | None = None) -> Secrets:
     """Return the possible secrets in a task's spec, including the stored `values` that occur in it.
 
-    The image is never hidden, as in plans, even if its tag comes from a variable.
+    `template` is the `TaskTemplate` of a service or the `Spec` of a task. The image is never hidden, as in plans, even
+    if its tag comes from a variable.
     """
     container = template.get("ContainerSpec") or {}
     image = container.get("Image") or ""
