@@ -1,4 +1,4 @@
-"""Find the secrets in the spec of a task, so that they can be removed from the engine's errors, which can repeat them."""
+"""Find the secrets in the spec of a task, so that they can be removed from the engine's errors, which repeat them."""
 
 from __future__ import annotations
 
