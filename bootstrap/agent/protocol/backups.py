@@ -193,7 +193,7 @@ class Restoration(TypedDict):
     name: str
     snapshot: str
     at: str
-    into: str
+    into: str  # the volume that gets the files in place of the item's own (`--into`), or empty
     saved: Snapshot | None  # the backup that was made before the restore
     touched: bool  # it has begun to write, so its services stay stopped
     error: str  # empty while it runs

@@ -351,7 +351,11 @@ class BackupSettings(TypedDict):
 
 
 class BackupRun(TypedDict, total=False):
-    """The manager that the leader has chosen for a backup."""
+    """The manager that the leader has chosen for a backup.
+
+    Without `why` or `begun`, that manager makes the backup when its timer runs next. With either, the leader chooses a
+    manager again later, and waits longer for that after `begun`.
+    """
 
     node_id: str | None
     at: str  # when the manager was chosen
