@@ -1,11 +1,4 @@
-"""Undo what runs have left: their jobs and networks, stopped services, and the secrets of earlier settings.
-
-A run is one backup, restore or similar operation. The ledger is the stored state of the runs; it names the active one.
-A ticket is a config that a run's jobs mount, so that swarm refuses new jobs of that run once the ticket is deleted.
-
-`stored` has the backups' settings and the ledger. The label LABEL_JOB of a job, ticket or network has the ID of its
-run. A stopped service is *released* when neither a run nor an unfinished restore needs it to stay stopped.
-"""
+"""Undo what runs have left: their jobs and networks, stopped services, and the secrets of earlier settings."""
 
 from __future__ import annotations
 
@@ -49,7 +42,7 @@ def tidy(context: Context, stored: Stored) -> bool:
 
 
 def delete_tickets(engine: Engine, tickets: list[Spec]) -> None:
-    """Delete these configs.
+    """Delete these tickets: the configs that a run's jobs mount, so that swarm refuses new jobs once they are gone.
 
     Raises EngineError if a former leader has just created a job with one. The next try removes that job first.
     """

@@ -1,18 +1,4 @@
-"""Build the shell scripts that dump a database for a backup, and load a dump for a restore.
-
-The module of each kind of database, such as postgres.py or mysql.py, passes its own fragments to `assemble`, which
-joins them with the shared code below. A *restore test* loads a dump into a temporary server.
-
-The job that runs a script sets these variables:
-
-    BOOTSTRAP_HOST        the address of the database
-    BOOTSTRAP_PATIENCE    how often to try, once a second, while it starts
-    BOOTSTRAP_KEEP_GOING  set if a load continues after errors
-    BOOTSTRAP_FREE_KB     set only in a restore test
-
-A load exits with EXIT_REFUSED if it has changed nothing, and with EXIT_NOT_LOADED if it has not reached the end of the
-dump.
-"""
+"""Build the shell scripts that dump and load a database, from shared code and the fragments of one kind of database."""
 
 from __future__ import annotations
 
@@ -50,6 +36,7 @@ _ACCEPTED = "trap - EXIT\n"
 # `load` pipes the dump through three functions that each kind of database defines: `correct` edits the dump, `client`
 # loads it, and `errors` selects the first line of each error, since the other lines quote rows. A final query prints
 # `bootstrap-end`; if that line is missing, the load has not reached the end of the dump.
+# `correct` must not add or remove a line, so that the line number in an error is that of the stored dump.
 _LOAD = f"""\
 repeat() {{ n=0; while [ $((n += 1)) -le 400 ]; do echo "$1"; done; }}
 refuse() {{ [ -z "$1" ] || {{ echo "these clients could write during the load:" $(echo "$1" | sort -u | head -n 5) >&2; exit 1; }}; }}
@@ -68,7 +55,18 @@ load() {{
 
 
 class Scripts(NamedTuple):
-    """The complete shell scripts for one kind of database."""
+    """The complete shell scripts for one kind of database.
+
+    The job that runs a script sets these variables:
+
+        BOOTSTRAP_HOST        the address of the database
+        BOOTSTRAP_PATIENCE    how often to try, once a second, while it starts
+        BOOTSTRAP_KEEP_GOING  set if a load continues after errors
+        BOOTSTRAP_FREE_KB     set only in a restore test
+
+    A load exits with EXIT_REFUSED if it has changed nothing, and with EXIT_NOT_LOADED if it has not reached the end of
+    the dump.
+    """
 
     dump: str  # prints a dump of all databases
     probe: str  # changes no data, and fails if `load` could not begin

@@ -1,8 +1,4 @@
-"""Explain why a job of a backup or restore has failed, without the rows that a database quotes in its errors.
-
-A step of a backup or restore runs one job, or two jobs that share a pipe. In `tasks`, restic's job then comes first.
-The second is the *client*, which runs the database's own programs. `scripts` has the exit codes of our shell scripts.
-"""
+"""Explain why a job of a backup or restore has failed, without the rows that a database quotes in its errors."""
 
 from __future__ import annotations
 
@@ -64,7 +60,8 @@ _KEY_OR_COLUMN = re.compile(r" for (key|column) ['`][\w.`]+['`]( at row \d+)?$")
 def explain(engine: Engine, tasks: Sequence[Task], failed: Sequence[Task]) -> AgentError:
     """Return the error for a step with these `tasks`, of which some have `failed`. It names the tasks that caused it.
 
-    The failure of one job often fails the other too, so the exit codes decide which one is the cause:
+    Of two jobs that share a pipe, restic's comes first. The second is the *client*, which runs the database's own
+    programs. The failure of one often fails the other too, so the exit codes decide which one is the cause:
 
     - the client, if it ran alone, or if restic has succeeded or has only found its pipe closed;
     - otherwise, a client that has refused to load still decides the code, since that means that nothing was changed;

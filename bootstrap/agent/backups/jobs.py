@@ -1,12 +1,7 @@
-"""Run the commands of backups and restores as *jobs*: swarm services with one task that is never restarted.
+"""Run the steps of backups and restores, each as one or two jobs.
 
-A *run* is one backup, restore or similar operation. It consists of named *steps*, each with one or two jobs. The jobs
-stay until the run has ended. So after an election, the new leader can repeat all steps: for a step that has begun, it
-finds the existing jobs and only waits for them.
-
-A job is named after its run and its step, and the second job of a step has the suffix `-1`. A *template* is the
-`TaskTemplate` of a job's service. In the `settings` of the backups, `summary.image` is restic's image, `login` is the
-registry login for that image, and `pools` names the pools whose machines have the cloud identity for the repository.
+The jobs stay until the run has ended. So a new leader can repeat all steps: it finds the existing jobs, and only waits
+for them.
 """
 
 from __future__ import annotations
@@ -62,7 +57,7 @@ class Jobs:
             self._labels[EXPIRES] = f"{expires:.0f}"
 
     def name(self, step: str) -> str:
-        """Return the name of the service of a step's first job."""
+        """Return the name of the service of a step's first job. That of the second job has the suffix `-1`."""
         return f"{JOB_PREFIX}{self._run}-{step}"
 
     def has_begun(self, step: str) -> bool:

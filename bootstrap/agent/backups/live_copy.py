@@ -1,10 +1,4 @@
-"""Refuse the backup of a volume without `stop` if it would copy a database that is in use, whatever the image is called.
-
-- PostgreSQL, MySQL, MariaDB and MongoDB must be stopped. Each has a file that shows that it runs.
-- The files of a running Redis lack its newest keys, or all of them. Its node reports that.
-- SQLite documents a copy as safe while no transaction writes. So it and other embedded databases are refused only if
-  their files have changed during the copy.
-"""
+"""Refuse the backup of a volume without `stop` if it would copy a database in use, whatever the image is called."""
 
 from __future__ import annotations
 
@@ -16,6 +10,11 @@ from bootstrap.agent.protocol.backups import UNSAFE
 from bootstrap.agent.protocol.machine import MachineReport
 from bootstrap.agent.protocol.places import is_within
 
+# - PostgreSQL, MySQL, MariaDB and MongoDB must be stopped. Each has a file that shows that it runs.
+# - The files of a running Redis lack its newest keys, or all of them. Its node reports that: see `refuse_unsaved`.
+# - SQLite documents a copy as safe while no transaction writes. So it and other embedded databases are refused only if
+#   their files have changed during the copy.
+#
 # Defines two functions for restic's job. Each gets the volume's folder, and fails with a line on stderr if it finds a
 # database there that the pattern EXCLUDED does not match:
 #   check_before  finds running servers if HAS_WRITERS is set, and notes the time in the file $began

@@ -1,16 +1,4 @@
-"""The step of a restore that overwrites data: it writes a restic snapshot into a volume, or loads a database's dump.
-
-`steps` is the restore in progress. `steps.item` is the entry of `backup.data` that is restored; its `database` is the
-kind of database, or empty if the user's own commands dump and load it. `steps.run` is the request:
-
-- `snapshot`: the snapshot to restore, and `place`: the `node` and the `mount` of the volume to write.
-- `into`: set if the data goes into a new volume (`--into`), instead of replacing the present data.
-- `relocation`: set if the volume is restored on another node, because its machine is lost.
-- `keep_going`: set if a load continues after errors.
-
-The work is done by *jobs*, swarm services that run once. `steps.jobs.run(name, describe, timeout)` creates them unless
-they exist, waits for their end, and returns their tasks. `describe` returns a node ID and their task templates.
-"""
+"""The step of a restore that overwrites data: it writes a snapshot into a volume, or loads a database's dump."""
 
 from __future__ import annotations
 

@@ -1,18 +1,6 @@
-"""Carry out `bootstrap move` on the leader: copy volumes to another node, then switch their services to that node.
+"""Carry out `bootstrap move` on the leader: copy volumes through the repository, then switch their services.
 
-The data travels through the restic repository of the backups. Each step is a shell script (scripts.py) that runs as a
-swarm job on the old or the new node. restore.py also uses `claim` and `complete`.
-
-`steps.run` is the stored state of the move. A new leader repeats `move` from its start, and finds the jobs that exist
-already. The state has these keys:
-
-- `relocation`: the ID of the new `node`, and `homes`, which has the record of the new location by volume name.
-- `place`: the old `node`. `steps.fix_place` stores it before the services stop.
-- `switching`: set by `switch` once the copy is complete.
-
-Until the switch, a failure leaves the services on their old node. The new copy contains a marker file while it is
-incomplete, and the old copy gets another marker file when it is retired. The stopped services start again after the
-move.
+Until the switch, a failure leaves the services on their old node.
 """
 
 from __future__ import annotations

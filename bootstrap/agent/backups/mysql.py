@@ -1,24 +1,6 @@
 """The shell scripts that dump and load MySQL and MariaDB. They run in the database's own image.
 
-`assemble` joins the fragments below into three scripts. The fragments of a script share their variables:
-
-    dump   _LOGIN_MYSQL, _DUMP_MYSQL, DUMP_ACCOUNTS
-    probe  _LOGIN_MYSQL, _PROBE_MYSQL
-    load   _LOGIN_MYSQL, _PROBE_MYSQL, _CLIENTS_MYSQL, _LOAD_MYSQL, _NAME_ACCOUNTS
-
-It also adds these shell functions, from database_shell.py:
-
-    value A B    prints the first of these variables that is set, or the file that A_FILE names
-    await CMD    retries the command once a second while the server starts
-    repeat TEXT  prints the text 400 times
-    refuse LIST  fails with a message if the list of connected clients is not empty
-    load         pipes the dump on stdin through `correct`, `client` and `errors`, which _LOAD_MYSQL defines
-
-BOOTSTRAP_HOST is the server's address. BOOTSTRAP_KEEP_GOING is set if a load continues after errors, and
-BOOTSTRAP_FREE_KB only in a restore test, which loads the dump into a temporary server.
-
-`correct` edits the dump while it is loaded. No correction may add or remove a line, so that an error has the number of
-the line in the stored dump.
+database_shell.py defines their shared functions and variables.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
 """The part of a dump of MySQL or MariaDB that restores the accounts and roles, with their passwords and privileges.
 
-It has the rows of the grant tables, and not statements such as GRANT. Those fail for a privilege on a dropped table, and
-for a password whose plugin is not loaded yet, and then the whole dump would not load.
-
-It ends the dump, so it also replaces the locked accounts that the load has created for missing definers. Accounts that
-are not in the dump stay as they are.
+It has the rows of the grant tables, because statements such as GRANT fail for a dropped table or a missing password
+plugin, and then the whole dump would not load.
 """
 
 from __future__ import annotations
@@ -28,6 +25,8 @@ _LOGIN_COLUMNS = "'password', 'plugin', 'authentication_string', 'password_expir
 # 2. There, root and MYSQL_USER get their present passwords, with which the services log in.
 # 3. The accounts replace the present ones, and so do their rows in the other tables. `$owner` names the columns with a
 #    row's account. The roles of built-in accounts are added too, because in MariaDB they let root manage these roles.
+# They end the dump, so they also replace the locked accounts that the load has created for missing definers. Accounts
+# that are not in the dump stay as they are.
 DUMP_ACCOUNTS = f"""\
 tables=$(sql "SELECT CONCAT(' ', GROUP_CONCAT(table_name SEPARATOR ' '), ' ') FROM information_schema.tables WHERE table_schema = 'mysql'")
 has() {{ case $tables in *" $1 "*) ;; *) return 1 ;; esac; }}

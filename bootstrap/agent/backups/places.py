@@ -1,10 +1,4 @@
-"""Find the node and the services of a volume or a database, so that backup and restore jobs run where the data is.
-
-A `Place` is {"node": node ID, "mount": a mount in Docker's format}. A `Spec` is a JSON object of the Docker API: a
-service's spec, a mount or a node. The *users* of a volume are the specs of the services that mount it. A volume's
-*home* is the one machine to which constraints pin its users. A *shared* volume is on a file server, so any node reaches
-it. A node is PRESENT if its state is `ready` or `unknown`.
-"""
+"""Find the node and the services of a volume or a database, so that backup and restore jobs run where the data is."""
 
 from __future__ import annotations
 
@@ -45,6 +39,7 @@ def _find_mount(template: Template, volume: str) -> Spec | None:
 
 
 def find_users(specs: Iterable[Spec], volume: str) -> list[Spec]:
+    """Return the specs of the services that mount the volume."""
     return [spec for spec in specs if _find_mount(template_of(spec), volume)]
 
 
@@ -111,6 +106,7 @@ def describe_mount(users: Sequence[Spec], volume: str) -> Spec:
 
 
 def is_shared(mount: Spec) -> bool:
+    """Return whether the mount is on a file server, so that any node reaches it."""
     return not is_on_node(mount)
 
 

@@ -1,24 +1,6 @@
 """The shell scripts that dump and load PostgreSQL. They run in the database's own image.
 
-`assemble` joins the fragments of this file into three scripts, in each of which the fragments share one shell:
-
-    dump   _LOGIN_POSTGRES, _DUMP_POSTGRES
-    probe  _LOGIN_POSTGRES, _PROBE_POSTGRES (tests whether a load could begin)
-    load   _LOGIN_POSTGRES, _PROBE_POSTGRES, _CLIENTS_POSTGRES, _LOAD_POSTGRES
-
-It also adds these shell functions:
-
-    value NAME      prints the variable NAME, or the file that NAME_FILE names
-    await COMMAND   retries the command for a limited time, and never fails
-    repeat QUERY    prints the query 400 times
-    refuse CLIENTS  fails with a message unless the list is empty
-    load            pipes the dump on stdin through `correct`, `client` and `errors`, which _LOAD_POSTGRES defines
-
-BOOTSTRAP_HOST is the server's address. BOOTSTRAP_KEEP_GOING is set if a load continues after errors. BOOTSTRAP_FREE_KB
-is set only in a restore test, which loads the dump into a temporary server.
-
-sed corrects a dump while it is loaded. No correction may add or remove a line, so that the line number in an error is
-that of the stored dump.
+database_shell.py defines their shared functions and variables.
 """
 
 from __future__ import annotations

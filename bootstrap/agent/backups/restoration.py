@@ -1,14 +1,4 @@
-"""Read the progress of a running restore, and work out what is stored when it ends. The swarm's leader calls this.
-
-The *ledger* is the state of the backups, stored in a swarm config so that a new leader can continue. Its key
-`restoration` describes the restore that has not succeeded yet, or is None. In a restoration:
-
-- `touched` is true once the restore has begun to write. The services that use the data then stay stopped.
-- `into` is the volume that gets the files in place of the original one (`--into`), or "".
-
-An *item* is a volume or database in the inventory's `backup.data`. The argument `steps` is the running restore:
-`steps.run` is its request, `steps.name` the name of its item, and `steps.item` the settings of that item.
-"""
+"""Read the progress of a running restore from the ledger, and work out what is stored there when it ends."""
 
 from __future__ import annotations
 

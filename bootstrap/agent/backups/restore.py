@@ -1,21 +1,7 @@
 """Restore a volume, or a database from its dump.
 
-The leader's agent calls `restore` with a `Steps`, which has the request and the operations that backups and restores
-share. `steps.item` is the entry of `backup.data` named `steps.name`, a volume or a database. These keys of the request,
-`steps.run`, are read here:
-
-    into              restore the files into this other volume, and leave the data in use alone
-    relocation        the machine with the data is lost: restore onto its `node`
-    save              back up the present state first
-    test              first load the dump into a temporary server
-    delete_anonymous  stop services even if that deletes their anonymous volumes
-
-A volume's *users* are the services that mount it, and a database's *clients* are the services that may write to it. A
-*place* is {"node": node ID, "mount": Docker's mount}. The *ledger* is the state of the backups, stored in the swarm.
-
-Each step raises AgentError to end the restore. A new leader repeats `restore` from its start, so each step must be safe
-to repeat: `steps.fix_place` records the place only once, `steps.jobs.has_begun` says whether a job exists already, and
-the ledger's `restoration` is marked `touched` once data may have been overwritten.
+A new leader repeats `restore` from its start, so each step must be safe to repeat. Any step can raise AgentError to end
+the restore.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Checks that abort a restore before it overwrites data. restore.py calls them on the leader.
-
-`steps` is the restore in progress. `steps.run` is the user's request, and `steps.item` is the entry `steps.name` of
-`backup.data` in the inventory. The item's `database` is the kind of database, such as `postgres`; it is empty if the
-user's own commands dump and load it. `steps.jobs.run` runs a one-off swarm service, and raises AgentError if it fails.
-"""
+"""Checks that abort a restore before it overwrites data."""
 
 from __future__ import annotations
 
@@ -35,8 +30,7 @@ _NOT_RUNNING = (
 def require_lost(steps: Steps) -> None:
     """Raise AgentError if a restore onto another node is obsolete, because the lost node is ready again.
 
-    A volume's *home* is the node or data disk that has its files. If the old home has returned, its data is newer than
-    the backup. The request's `relocation["homes"]` names the volumes that are to get a new home.
+    If the old home has returned, its data is newer than the backup.
     """
     control, _ = steps.context.store.read()
     available_volumes: set[str] = set()  # the volumes whose home is a ready node

@@ -1,12 +1,4 @@
-"""Test a database dump by loading it into a throwaway server on the database's node, with the commands of a restore.
-
-The leader calls `load` during a *run*, which is one backup operation. `steps` gives access to that run:
-
-- `steps.run` is its stored state, and `steps.item` the entry of the inventory's `backup.data` named `steps.name`.
-- `steps.jobs` runs one-off swarm services. It calls the function that describes a job only if that job does not exist
-  yet, so a run can be continued.
-- `steps.inbox` has the last report of each node, with its free memory and disk space.
-- `steps.change(edit)` applies a function to the *ledger*, the stored state of all backups.
+"""Test a dump by loading it into a throwaway server on the database's node, with the commands of a restore.
 
 In stored data and in the names of jobs, the test is called `trial`.
 """

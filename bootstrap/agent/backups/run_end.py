@@ -1,12 +1,4 @@
-"""Record and report the end of a run: a backup, restore, restore test, move of volumes, or upkeep of the repository.
-
-runs.py calls `end_run` after a success or a final failure. The end is written to the ledger, which is the stored state
-of all runs (stored.py).
-
-`steps` is the active run. `steps.run` is its request, and `steps.name` names its *item*, an entry of `backup.data`.
-`steps.record` describes that item's last backups, and `steps.skipped` has the errors that loading a dump has ignored.
-An item is *aborted* while a restore has left its data incomplete, and is *trusted* again once it leaves that state.
-"""
+"""Record the end of a run in the ledger and report it, after a success or a final failure."""
 
 from __future__ import annotations
 

@@ -1,10 +1,6 @@
-"""Carry out one backup operation (a *run*) on the swarm's leader, and record how it has ended.
+"""Carry out the ledger's active run on the leader.
 
-A run is a backup, a restore, a test restore of a database dump, a move of volumes to another node, or maintenance of
-the restic repository (FORGET, CHECK). The *ledger*, the stored state of all runs, has at most one active run.
-backup_loop.py calls `carry_out` for as long as there is one, so an interrupted run is continued, also by a new leader.
-
-`steps` (steps.py) gives access to the active run, and `steps.run` is its request together with its progress.
+backup_loop.py repeats this for as long as there is one, so an interrupted run is continued, also by a new leader.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Make one backup of a volume or a database with restic. The swarm's leader calls `back_up`.
-
-An *item* is an entry of `backup.data` in the inventory, and a *run* is one attempt to back it up. `steps` has the
-present run: its request (`steps.run`), the item's name and settings (`steps.name`, `steps.item`), and `steps.jobs`,
-which runs restic in swarm jobs. `steps.record` describes the item's last backups. It is updated here only in memory.
-When the run ends, it is stored in the *ledger*, the state of all backups in a label of a swarm config.
-
-A `Snapshot` is a backup in the repository, with the ID of the `run` and the `uid` of the cluster that made it. Its
-`state` is GOOD, INCOMPLETE (its run has failed), or in DOUBTFUL (too small or suspect, so a person must decide).
-"""
+"""Make one backup of a volume or a database with restic."""
 
 from __future__ import annotations
 

@@ -1,16 +1,4 @@
-"""Decide which backup job the leader starts next, and describe the schedule for `status`.
-
-An *item* is an entry of the inventory's `backup.data`. A *run* is one job: the backup of an item, a restore test (its
-dump is loaded into a throwaway server), or the repository's *upkeep* (restic's `forget` and `check`). Times are in
-seconds since 1970. `stored` has the `settings`, and the `ledger` with the state of the runs.
-
-- An item's `every` is the interval of its backups in seconds, or None. `at` is their time in seconds after midnight in
-  UTC, or None, and `stop` says whether they stop its services.
-- The ledger has a `Record` for each item and each kind of upkeep. `done` is the start of the last success that counts
-  for the schedule, and `tried` is the end of the last run; each is 0 if there is none. A record also has the number of
-  `failures` in a row, the newest `good` snapshot, and the last restore test (`trial`).
-- `settings["since"]` says when each item was added, and under the key "" when the repository was.
-"""
+"""Decide which run the leader starts next, and describe the schedule for `status`. Times are seconds since 1970."""
 
 from __future__ import annotations
 

@@ -1,19 +1,6 @@
-"""The shell scripts that the jobs (one-off swarm services) of backups, restores and moves run with `sh -c`.
+"""The shell scripts that the jobs of backups, restores and moves run with `sh -c`.
 
-A dump needs two jobs on one node: one with the database's image, and one with restic. They share a named pipe in a
-volume in memory. So a dump needs no disk space, and the database's image never gets the keys of the repository. The
-pairs are DUMP with BACK_UP_DUMP, and RESTORE_DUMP with LOAD or TEST_DUMP, which loads into a throwaway server.
-
-A *move* copies volumes to another node through the repository. move.py runs CLAIM on the new node, SEND on the old
-one, RECEIVE and COMPLETE on the new one, and finally RETIRE on the old one.
-
-All values reach the scripts as arguments or as these variables (see templates.py):
-
-- CLUSTER: the host name under which restic stores snapshots.
-- TAGS: the tags of the snapshot to save or receive. SELECTED: the tag of the snapshots to list.
-- RUN: the name of the pipe.
-- LIST_TIMEOUT: the seconds that a short restic command may take.
-- STALL_TIMEOUT: the seconds without progress after which a failing upload is ended.
+All values reach them as arguments or variables.
 """
 
 from __future__ import annotations
@@ -23,6 +10,9 @@ from bootstrap.agent.protocol.homes import INCOMPLETE, RETIRED, name_mark
 
 from .live_copy import CHECKS
 
+# A dump needs two jobs on one node: one with the database's image, and one with restic. They share a named pipe in this
+# volume in memory. So a dump needs no disk space, and the database's image never gets the keys of the repository. The
+# pairs are DUMP with BACK_UP_DUMP, and RESTORE_DUMP with LOAD or TEST_DUMP.
 PIPES = "/bootstrap-pipe"
 ROOM = "/bootstrap-room"  # a volume on the disk of a restore test
 EXIT_LOCKED = 11  # of restic
@@ -47,6 +37,13 @@ EXIT_PIPE_CLOSED = 141  # SIGPIPE: the other job has stopped reading
 #   run ARGUMENTS     runs restic with both of the above.
 #   briefly ARGUMENTS runs restic, and returns EXIT_NO_ANSWER after LIST_TIMEOUT.
 #   list              prints the selected snapshots as JSON.
+# These scripts read the following variables (see templates.py):
+#   CLUSTER           the host name under which restic stores snapshots
+#   TAGS              the tags of the snapshot to save or receive
+#   SELECTED          the tag of the snapshots to list
+#   RUN               the name of the pipe
+#   LIST_TIMEOUT      the seconds that a short restic command may take
+#   STALL_TIMEOUT     the seconds without progress after which a failing upload is ended
 _PRELUDE = f"""\
 for file in /run/secrets/env.*; do [ ! -e "$file" ] || export "${{file##*.}}=$(cat "$file")"; done
 trap 'kill $child; wait $child; exit 143' TERM
@@ -133,6 +130,7 @@ REQUIRE_EMPTY = f'names=$(ls -A "$1") || exit; case $names in "" | lost+found) ;
 
 # The five scripts of a move get the folders of the volumes as arguments. A marker file in a folder says that this copy
 # is incomplete, or retired (replaced by the new copy). The snapshots of a move lack the tag of backups.
+# CLAIM runs on the new node, SEND on the old one, RECEIVE and COMPLETE on the new one, and RETIRE on the old one.
 _MOVED = '--host "$CLUSTER" --tag bootstrap-move'
 # Refuse folders with other files than those of an earlier attempt; then mark them as incomplete, and empty them.
 CLAIM = f"""\

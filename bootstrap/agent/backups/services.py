@@ -1,20 +1,7 @@
-"""Stop services for a backup, a move of volumes or a restore, and start them again. Each such operation is a *run*.
+"""Stop services for a backup, a move or a restore, and start them again.
 
-`stop` scales services to 0 and gives them a stop label (`with_stop`). `is_stopped` tests for that label, and
-`is_kept_stopped` also for the 0 replicas. `start_released` starts the services that no run needs any more.
-
-Before a service is stopped, it is recorded in the *ledger*, so that any later swarm leader can start it again. The
-ledger is a document in the swarm, which `CONFIGS` reads and changes. Its `active` is the present run, or None, and
-`stopped` names the *item* (volume or database) for which each service was stopped, and the replicas to restore:
-
-    "stopped": {"shop_db": {"by": "shop_data", "replicas": 1}}
-
-A `Transition` is another label, which a service has while the agent is changing it, for example to reschedule tasks.
-Each change in this file takes two writes, so that `docker service rollback` keeps its target (see stacks/writes.py):
-the first adds a Transition of the kind DONE, and the second removes it. In between, the service is *half-written*.
-
-A service is read before the ledger is, and written with the version that was read. So the engine refuses the write of a
-former leader if a new leader has changed the service meanwhile.
+A service is recorded in the ledger before it is stopped, so that any later leader can start it. It is read before the
+ledger, and written with the version that was read, so the engine refuses a former leader's outdated write.
 """
 
 from __future__ import annotations
@@ -58,6 +45,9 @@ def _read(engine: Engine, names: Collection[str]) -> list[Service]:
 
 def write(context: Context, service: Service, spec: Spec) -> None:
     """Give a service this spec. Raises EngineError if another program has changed the service meanwhile.
+
+    The change takes two writes, so that `docker service rollback` keeps its target (see stacks/writes.py). Between
+    them, the service is *half-written*: it has a Transition of the kind DONE.
 
     Unless the spec stops the service, it also raises if the second write is still missing. That write starts the tasks,
     so the caller must not remove the service from the ledger before it.

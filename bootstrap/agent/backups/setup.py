@@ -1,20 +1,4 @@
-"""Store and remove the settings of backups, and prepare the volumes of `up --restore`.
-
-This runs on a manager, at the request of the command line. `CONFIGS` reads and writes two documents in the swarm: the
-*settings*, and the *ledger*, which is the state of the leader's backups and restores. `present` has both as they are
-stored, or is None if backups are not set up. `wanted` is the command line's request. An *item* is an entry of
-`backup.data` in the inventory: a volume or a database. The *repository* is restic's, and *jobs* are the services that
-run restic.
-
-Besides the inventory's values, the settings have `writes`, whether this cluster may write to the repository, and
-`since`, when each item was added (the key "" stands for the repository). Their `summary` has what plans compare, such
-as the repository's URL `to`.
-
-During `up --restore`, the settings' `restoring` lists the items to restore; otherwise it is None. The ledger then has
-the `places` of their volumes, the keys of the places that were `checked` to be empty, and the items that are
-`restored`. A *place* is {"node": ID, "mount": mount}. A *shared* mount is on a file server, so it is the same on each
-node.
-"""
+"""Store and remove the settings of backups, and prepare the volumes of `up --restore`. This runs on any manager."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""The steps that backups, restores and moves of volumes share. The leader runs them; a new leader can repeat each one.
-
-A *run* is one such operation, and its *item* is the entry of `backup.data` that it concerns: a volume, or a database's
-service. The *ledger* is the state of all runs, which the swarm stores (stored.py). The *inbox* has the latest of the
-reports that each node sends to this manager every few seconds. A *job* is a service that runs once, such as restic.
-
-A run calls `fix_place` before `stop` if it concerns a volume. While it waits, it keeps calling `check`,
-which raises once the run must end.
-"""
+"""The steps that backups, restores and moves share. The leader runs them, and a new leader can repeat each one."""
 
 from __future__ import annotations
 
@@ -56,6 +48,8 @@ class Steps:
       and false afterwards.
     - `record` has the item's last backups. `save` and saving.py update it, and it is stored when the run ends.
     - `skipped` and `accounts` are set by loading.py, for the run's result.
+
+    A run that concerns a volume calls `fix_place` before `stop`. While it waits, it keeps calling `check`.
     """
 
     def __init__(self, context: Context, stored: Stored, run: Run, leads: Callable[[], bool], inbox: Inbox) -> None:

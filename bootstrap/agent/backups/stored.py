@@ -1,15 +1,6 @@
-"""The settings and the ledger of the backups of data, which the swarm stores in configs.
+"""The settings and the ledger of the backups of data.
 
-`up` writes the `Settings`. The `Ledger` is the state of the runs, with which a new leader can continue them. A *run* is
-a backup, a restore, a move of volumes, a restore test (a dump is loaded into a throwaway server), or the upkeep of the
-restic repository. It waits in `queue`, becomes `active`, and ends with `with_result`.
-
-An *item* is an entry of `backup.data`: a volume, or a database's service. A *snapshot* is one of its backups. The
-*epoch* is a counter that increases when the swarm is recovered. Times are seconds since 1970. The functions `with_...`
-return a changed copy, and store nothing; `present` is the ledger before the change.
-
-A snapshot's `state` is GOOD, SMALL (much smaller than the last good snapshot), SUSPECT (made after an incomplete
-restore), SAVED (made just before a restore) or INCOMPLETE. SMALL and SUSPECT are DOUBTFUL: a person must judge them.
+Times are seconds since 1970. The functions `with_...` return a changed copy of `present`, and store nothing.
 """
 
 from __future__ import annotations
@@ -83,7 +74,7 @@ class Run(Request, total=False):
     continues: bool  # an earlier attempt of this restore has already overwritten data
     started: float
     epoch: int  # the cluster's epoch when the run began
-    place: Place  # where the run's volume is
+    place: Place  # where the run's volume is; missing for a dump, and until `Steps.fix_place`
     stopping: bool  # true while it waits for the containers of its services; false once they have ended
     question: Question | None  # asks the command line to check nodes that send no reports: see witnesses.py
     answer: Answer  # the command line's answer to `question`
@@ -117,7 +108,7 @@ class Stopped(TypedDict):
 
 
 class Ledger(TypedDict):
-    """What a new leader must know to continue."""
+    """What a new leader must know. A run waits in `queue`, becomes `active`, and ends with `with_result`."""
 
     queue: list[Run]
     active: Run | None

@@ -1,12 +1,4 @@
-"""Make another node the home of volumes whose data was copied or restored there. This step cannot be undone.
-
-A volume's *home* is the machine or data disk that has its data. Homes are recorded in the control object, the cluster's
-shared record, and a *pin* is the placement constraint that keeps a service at the home of its volume.
-
-The swarm's leader calls `switch` at the end of `bootstrap move`, or of a restore onto another node. `steps.run` is that
-operation. It is stored in the ledger (the state of backups in the swarm), so that another leader can continue it.
-Its `relocation` is {"node": the new node's ID, "homes": {volume: new home}, "former": {volume: old home's ID}}.
-"""
+"""Make another node the home of volumes whose data was copied or restored there. This step cannot be undone."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""The task templates of the jobs of backups: restic, a client beside a database, and the server of a restore test.
-
-A restore test proves a dump by loading it into a throwaway server. `Settings` is the configuration of backups that `up`
-has stored; its `summary` has the repository's URL (`to`) and restic's `image`. A `Spec` is a dict of the Engine API.
-"""
+"""The task templates of the jobs of backups: restic, a client beside a database, and the server of a restore test."""
 
 from __future__ import annotations
 

@@ -1,12 +1,6 @@
-"""Find the items whose backups are suspect because of an incomplete restore. Nothing here changes any state.
+"""Find the items whose new backups are suspect, because a restore has left their data incomplete (*aborted*).
 
-An *item* is an entry of `backup.data` in the inventory: a volume, or a database, which is named after its service and
-saved as a dump. A database *shares its data* with the volumes that its service mounts. `steps` describes the backup or
-restore in progress, and `steps.name` is its item.
-
-An item is *aborted* if a restore has left its data incomplete; the stored state of the backups (`ledger`) lists these
-items. New backups of that data are suspect, until it is restored completely or a person accepts it. For example, after
-a failed restore of the database `shop_db`, the backups of its volume `shop_data` are suspect too.
+They stay suspect until the data is restored completely, or a person accepts it.
 """
 
 from __future__ import annotations
@@ -29,7 +23,8 @@ def list_causes(steps: Steps) -> dict[str, set[str]]:
 def match_data(steps: Steps, others: list[str]) -> dict[str, set[str]]:
     """Return {item: the names in `others` that share its data}, for each configured item and for `steps.name`.
 
-    An item shares its data with itself. `others` can name items that have been removed from the inventory.
+    An item shares its data with itself, and a database with the volumes that its service mounts. `others` can name
+    items that have been removed from the inventory.
     """
     items = steps.settings["items"]
     specs = places.read_specs(steps.engine) if others else []  # of all deployed services

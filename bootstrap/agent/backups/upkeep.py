@@ -1,8 +1,4 @@
-"""The runs that maintain the repository with restic's `forget` and `check`. They make no snapshot, and return None.
-
-`steps` is the active run. `steps.stored` has the ledger, which is the stored state of the backups, and `steps.change`
-edits that.
-"""
+"""The runs that maintain the repository with restic's `forget` and `check`. They make no snapshot, and return None."""
 
 from __future__ import annotations
 

@@ -1,22 +1,6 @@
-"""Confirm that the containers of stopped services have ended, before a backup or a restore uses their data.
+"""Let the nodes confirm that the containers of stopped services have ended, before a run uses their data.
 
-Swarm can forget a task whose container still runs (see leader/running.py), so the nodes themselves must confirm this.
-The *witnesses* are the nodes on which such a container could run. services.py uses one `Witnesses` for a *run* (one
-backup or restore), and calls:
-
-1. `are_ready` until it returns True, before it stops the services.
-2. `begin` when it has stopped them.
-3. `see_containers` until it returns False.
-
-The `inbox` has the reports that the nodes send to this manager. `inbox.read_containers(node)` returns the service of
-each container (`services`), and the age of that list (`age_s`), which is None without a complete report. A container
-can still start for START_TIME after the stop, so only a later report counts (`is_current`).
-
-A witness that sends no reports is *silent*. In a restore, the leader writes a `question` about these nodes into the
-*ledger*, the stored state of the runs. The command line then asks the nodes itself, and writes its `answer` there. A
-backup has no command line that could do so, and fails if a witness stays silent.
-
-The run's `place` has the node and the mount of its volume; a run for a database dump has no `place`.
+Swarm can forget a task whose container still runs: see leader/running.py.
 """
 
 from __future__ import annotations
@@ -43,7 +27,15 @@ Change = Callable[[Callable[[Ledger], Ledger]], None]  # applies a function to t
 
 
 class Witnesses:
-    """The nodes on which a stopped service could still use the data of a run. `change` edits the ledger of that run."""
+    """The nodes on which a stopped service could still use the data of a run. `change` edits the ledger of that run.
+
+    The caller repeats `are_ready` until it is true, stops the services, calls `begin`, and repeats `see_containers`
+    until it is false. A container can still start for START_TIME after the stop, so only a later report counts.
+
+    A witness that sends no reports is *silent*. In a restore, the leader writes a `question` about these nodes into the
+    ledger. The command line then asks the nodes itself, and writes its `answer` there. A backup has no command line
+    that could do so, and fails if a witness stays silent.
+    """
 
     def __init__(self, context: Context, inbox: Inbox, run: Run, change: Change) -> None:
         self._context = context
