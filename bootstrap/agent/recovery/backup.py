@@ -1,12 +1,7 @@
-"""Back up the swarm's state of a manager. restore.py restores it.
+"""Back up the swarm's state on a manager.
 
-Docker requires the engine to be off while its files are copied. So a backup restarts the engine of one manager, and
-`agent boot`, which runs before each start of the engine, makes the copy. systemd starts the engine again even if the
-process that asked for the backup has ended.
-
-`choose` selects the manager. On that manager, `make` creates a backup, and `back_up` also stores it. The control object
-is the cluster's shared document, and names the swarm that belongs to the cluster.
-`reach` names a point at which tests interrupt the agent.
+Docker requires the engine to be off meanwhile. So a backup restarts the engine, and the verb `boot` makes the copy.
+systemd starts the engine again even if the asking process has ended.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
-"""After a recovery of the swarm, keep services from starting on nodes that no longer have their volumes' data.
+"""After a recovery, keep services from starting on nodes that no longer have their data.
 
-A volume's *home* is the node that has its data. The *control object*, the cluster's shared document, records it in
-`homes`. The leader gives that node a label, which the constraints of the volume's services require. A recovered swarm
-can have these labels from a time before the data was moved to another node.
-
-`list_housed` returns the volumes whose home is a given node, and `list_labelled` the volumes that a node has labels
-for. `align` writes the labels and constraints that follow from the control object.
+A recovered swarm can have the labels of homes from before a move.
 """
 
 from __future__ import annotations

@@ -1,11 +1,7 @@
-"""The second half of restoring a swarm from a backup: take the swarm over from the manager that has loaded the backup.
+"""Take a restored swarm over from the manager on which restore.py has loaded the backup.
 
-restore.py has loaded the backup on a first new manager, the *restored* manager. Raft knows that manager by its address
-in the backup, which no machine has any more, so other managers could not reach it. The command line therefore calls
-`inherit` on a second new manager. That machine reaches the old address through a temporary relay, joins, demotes the
-restored manager, and continues alone. The restored manager joins again later, as a new node.
-
-The control object is the cluster's shared document. On ssh (the store is a SwarmStore), it is part of the swarm's state.
+Raft knows that manager by its address in the backup, which no machine has any more. So a second manager joins it
+through a relay, demotes it, and continues alone. The first one later joins as a new node.
 """
 
 from __future__ import annotations

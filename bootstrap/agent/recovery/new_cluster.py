@@ -1,12 +1,4 @@
-"""Make this manager the only raft member of its swarm, with Docker's `swarm init --force-new-cluster`.
-
-`create_cluster` is called when a swarm is recovered after the loss of its quorum, or restored from a backup. With
-autolock, the node's key on disk is encrypted with the swarm's unlock key, which Docker's command does not accept. So
-the node's key is decrypted here. The command line calls `check_key` beforehand, to find out whether that will work.
-
-An interrupted recovery can be repeated: `note_down` and `read_note` keep facts about it in a file on this manager.
-`reach` names a point at which tests interrupt the agent.
-"""
+"""Make this manager the only raft member of its swarm, with Docker's `swarm init --force-new-cluster`."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""The note on a manager's disk that exists from the beginning of a recovery to its end, so that it can be repeated.
-
-It is a JSON object with these keys, each of which can be missing:
-
-- `instance`, `node_id`: the manager that continues the swarm.
-- `autolock`: the node's key was encrypted before the recovery replaced it.
-- `restoring`: a backup is being put in place, so a swarm on this machine is incomplete.
-"""
+"""The note on a manager's disk that exists from the beginning of a recovery to its end, so that it can be repeated."""
 
 from __future__ import annotations
 
@@ -21,7 +14,14 @@ ENGINE_STATE = "docker-state.json"  # in the swarm directory: how the engine sta
 
 
 def read_note(context: Context) -> dict[str, Any]:
-    """Return the facts of `note_down`; {} if no recovery was begun on this manager, or if it has ended."""
+    """Return the facts of `note_down`; {} if no recovery was begun on this manager, or if it has ended.
+
+    Each of these keys can be missing:
+
+    - `instance`, `node_id`: the manager that continues the swarm.
+    - `autolock`: the node's key was encrypted before the recovery replaced it.
+    - `restoring`: a backup is being put in place, so a swarm on this machine is incomplete.
+    """
     return read_json(_note_path(context))
 
 

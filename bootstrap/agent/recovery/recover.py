@@ -1,31 +1,10 @@
 """Restore a lost quorum: one manager continues the swarm alone, and the others join it again as new nodes.
 
-After remains.py has found the best surviving manager, the command line calls these functions through the agents:
+The command line calls `begin_if_lost` on the survivor, `stop` on the other managers, `force` on the survivor, `release`
+on the others, and at last `services` and `end` on the survivor.
 
-1. `begin_if_lost` on the survivor, which announces the recovery.
-2. `stop` on the other managers, which stops their engines.
-3. `force` on the survivor, which runs `swarm init --force-new-cluster` and publishes the result.
-4. `release` on the other managers, which lets them join again.
-5. `services` and `end` on the survivor, which list the missing tasks and end the recovery.
-
-Step 3 alone would create a second swarm as soon as a majority of the old members can reach each other again. So each
-other manager is *fenced* first. This uses the control object, the cluster's shared document, whose *epoch* increases
-with each recovery:
-
-- Step 1 writes the survivor into the control object, with a new epoch and with the old node IDs as removed. From then
-  on, a manager that boots moves its raft log aside before its engine starts (`boot.is_outdated`), and a running manager
-  leaves its swarm when it sees the published object (`steps.next_step`).
-- Step 2 reaches only the managers that respond. The command line refuses to continue if the rest could still form a
-  majority, unless the provider has deleted their machines (core/operations/lost_quorum.py). So no side of a partition
-  has a majority of the old members.
-
-On the provider `ssh` (the store is a SwarmStore), the control object is in the swarm and cannot be changed or read
-without it. There, a person has to confirm that managers which do not respond are off. If they start again, raft takes
-them over: the survivor refuses messages from the former members, which makes them leave their old raft group and join
-the new one. This only works as long as the swarm still has their nodes, so these are not deleted.
-
-`rules.swap` changes the control object with compare-and-swap, and returns (the stored object, its generation).
-`this_node.remember` and `recall` keep values on this machine's disk. `reach` names a point at which tests interrupt.
+`force` alone would create a second swarm as soon as a majority of the old members meet again. So the first two steps
+*fence* them: they keep the old members from forming that majority.
 """
 
 from __future__ import annotations
@@ -62,7 +41,11 @@ from .remains import has_quorum
 
 
 def stop(context: Context, _: Recover) -> Done:
-    """Stop the engine of another manager, so that its old raft node sends nothing while the new cluster is created."""
+    """Stop the engine of another manager, so that its old raft node sends nothing while the new cluster is created.
+
+    This reaches only the managers that respond. The command line refuses to continue if the rest could still form a
+    majority, unless the provider has deleted their machines (core/operations/lost_quorum.py).
+    """
     context.service.stop()
     return {"stopped": True}
 
@@ -82,6 +65,14 @@ def begin(context: Context) -> dict[str, int | None]:
     """Announce that this manager continues the swarm. This fences all managers that can read the store.
 
     Returns {"epoch": the new epoch}. On ssh that is None, since the control object cannot be changed yet.
+
+    The control object gets the survivor, a new epoch, and the old node IDs as removed. From then on, a manager that
+    boots sets its raft log aside before its engine starts (`boot.is_outdated`), and a running manager leaves its swarm
+    when it sees the published object (`steps.next_step`).
+
+    On ssh, a person has to confirm instead that the managers which do not respond are off. If they start again, raft
+    takes them over: the survivor refuses messages from the former members, which makes them leave their old raft group
+    and join the new one. This only works as long as the swarm still has their nodes, so these are not deleted.
     """
     me = context.metadata.identity()
     own_id = _node_id(context)

@@ -1,15 +1,7 @@
 """Restore the swarm's state from a backup on a new manager, after all managers were lost.
 
-Raft knows each member by the address with which it joined. If this machine has another address than the manager in the
-backup, no other manager could answer it, so a second new manager takes the swarm over: see inherit.py.
-
-The *control object* is the JSON document that all machines share through `context.store`. During the restoration, its
-phase is RECOVERING and its `restoring` names the backup. No other machine joins then, and an interrupted restoration
-can only be repeated. Afterwards, recover.py completes the recovery. With the provider ssh, the store is a SwarmStore:
-the control object is part of the swarm's state, so the backup brings an outdated version of it back.
-
-Two local files survive an interruption: the note about the recovery in progress (`note_down`, `read_note`), and what
-the machine remembers about its node (`this_node.remember`, `this_node.recall`).
+Meanwhile the phase is RECOVERING and no other machine joins, so an interrupted restoration can only be repeated.
+recover.py completes it.
 """
 
 from __future__ import annotations
@@ -47,7 +39,7 @@ def restore(context: Context, content: bytes, key: str = "", volumes: States | N
 
     `key` is the backup's unlock key, or "" for the stored ones. `volumes` has the states of the hosts' volumes, on ssh.
     Returns {"done": True} if the machine has the same address as the manager in the backup. Otherwise it returns the
-    result of `_prepare_handover`, which the command line passes to a second manager.
+    result of `_prepare_handover`, which the command line passes to a second manager: see inherit.py.
     """
     backup, archive = unpack(content)
     if isinstance(context.store, SwarmStore):

@@ -1,15 +1,4 @@
-"""Make scheduled backups of the swarm's own state. A backup restarts the engine of the manager that makes it.
-
-The swarm's leader *appoints* that manager in the key `backup_run` of the control object, the cluster's shared document.
-`rules.swap(store, change, author)` changes that document by compare-and-swap.
-
-`backup_run` has the time `at` of the appointment, and one of these states:
-
-- None: no backup is due, or the last one has succeeded.
-- A `node_id`, without `why` or `begun`: that manager makes the backup when its timer runs next.
-- `begun`: its engine may have been restarted. The leader waits longer before it appoints a manager again.
-- `why`: the reason why there is no backup. The leader appoints a manager again later.
-"""
+"""Make scheduled backups of the swarm's own state. The leader appoints the manager whose engine restarts for that."""
 
 from __future__ import annotations
 
