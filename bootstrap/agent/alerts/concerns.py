@@ -1,16 +1,4 @@
-"""Run the health checks of `status` on the leader, and group the problems that they find for the alerts.
-
-alert_watch.py calls `find_all` periodically, and passes the result to incidents.py. `facts` is what the checks know
-about the cluster. The checks are the functions imported from `health`, and each yields `Problem`s.
-
-- A *subject* (`problem.key`) is a string that names what has the problem, such as a node or a service. A `Concern` has
-  all problems of one subject.
-- A *scope* is the source of information that reported a problem. While that source does not answer, the problem does
-  not count as ended, although no check finds it any more.
-- A *note* is a Problem that leaves the cluster healthy. Only URGENT_NOTES cause alerts.
-
-`advise` decides whether a problem `needs_action` by a person, or will pass by itself.
-"""
+"""Run the health checks of `status` on the leader, and group their problems by subject for the alerts."""
 
 from __future__ import annotations
 
@@ -96,6 +84,9 @@ class Concern(NamedTuple):
     `code`, `scope` and `cause` are those of the first problem. `cause` is another subject whose problem explains this
     one, or "". `scope` is the hostname of a node that must send a report, the subject of a node whose state the leader
     must know, HTTPS, SNAPSHOTS, or "" if no further source is needed.
+
+    A *scope* is the source that has reported a problem. While it does not answer, the problem does not count as ended,
+    although no check finds it any more.
     """
 
     code: str
@@ -193,7 +184,7 @@ def group(facts: Facts, scoped: Iterable[tuple[str, Problem]]) -> dict[str, Conc
 
 
 def without_control(facts: Facts, found: Concerns, failure: Failure | None) -> Concerns:
-    """Return `found` with a concern about the control object, the cluster's shared state, when that is not available.
+    """Return `found` with a concern about the control object, when that is not available.
 
     `failure` is the error of reading it, or None if it does not exist. The result is partial, because some problems are
     only known from that object.

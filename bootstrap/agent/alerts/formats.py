@@ -1,8 +1,4 @@
-"""Turn an alert into the HTTP request that a chat service expects. The text is plain, and never @-mentions anyone.
-
-`build_request` is the entry point. A `Message` has the time `at`, new `problems` (each with `node`, `message` and
-`fix`), the number of `omitted` ones, and lines of text for `resolved` problems and for other `events`.
-"""
+"""Turn an alert into the HTTP request that a chat service expects. The text is plain, and never @-mentions anyone."""
 
 from __future__ import annotations
 

@@ -1,26 +1,4 @@
-"""Decide when a problem causes an alert, and when it gets its all-clear. This module does no I/O.
-
-A manager's agent runs all health checks periodically. After each such round, alert_watch.py passes the results to
-`Tracker.advance`. That returns the new *ledger*, the stored state of the alerts: the open `incidents`, the recently
-`ended` subjects, and the `outbox` with the messages to send.
-
-A *subject* is what a problem is about, such as "service shop_web". A `Concern` has the present problems of one subject;
-its `entries` are the problems that need a person. An *incident* has the subjects that one message has announced.
-
-A subject is in one of these states:
-
-- Sighted: only the Tracker knows it. Once a sighted subject has needed a person for long enough, it opens an incident,
-  together with the other sighted subjects that need a person.
-- Announced: it is in the `subjects` of an incident, until its problems have been gone for that incident's
-  `clear_after`. The incident gets one all-clear when its last subject has ended.
-- Held: an open incident probably explains it, so it is in that incident's `held` and is not announced. If it outlasts
-  its causes, it is sighted again.
-- Ended: it is in the ledger's `ended`. If a new incident has only such subjects, they flap, and the incident waits much
-  longer for its all-clear.
-
-For example, a node fails and is announced. A service then lacks tasks, and is held. When both have recovered, the user
-gets one all-clear.
-"""
+"""Decide when a problem causes an alert, and when it gets its all-clear. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -54,6 +32,20 @@ class Tracker:
     """Follows the concerns over the rounds of one manager. A new leader measures all times from the start.
 
     A problem is announced when it has needed a person for `after` seconds.
+
+    A subject is in one of these states:
+
+    - Sighted: only the Tracker knows it. Once a sighted subject has needed a person for long enough, it opens an
+      incident, together with the other sighted subjects that need a person.
+    - Announced: it is in the `subjects` of an incident, until its problems have been gone for that incident's
+      `clear_after`. The incident gets one all-clear when its last subject has ended.
+    - Held: an open incident probably explains it, so it is in that incident's `held` and is not announced. If it
+      outlasts its causes, it is sighted again.
+    - Ended: it is in the ledger's `ended`. If a new incident has only such subjects, they flap, and the incident waits
+      much longer for its all-clear.
+
+    For example, a node fails and is announced. A service then lacks tasks, and is held. When both have recovered, the
+    user gets one all-clear.
     """
 
     def __init__(self, after: float) -> None:

@@ -1,13 +1,4 @@
-"""Deliver the waiting messages to each URL in their order, retry, and record what fails.
-
-The ledger is the stored state of the alerts; its outbox has the messages. An Edit is a function that returns a changed
-ledger. The heartbeat is a URL that is called regularly, so that a monitor notices when the calls stop.
-
-A message is identified by its time, `at`. Its `delivered` has the keys of the URLs that need no further attempt, and
-`accepted` says that one of them has taken it. The ledger's `failures` has the lasting error of each URL, by key.
-`list_open` returns the times of the messages whose problems have not ended. A call's result is `final` if a retry would
-fail again.
-"""
+"""Deliver the waiting messages to each URL in their order, retry, and record what fails."""
 
 from __future__ import annotations
 

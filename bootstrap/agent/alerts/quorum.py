@@ -1,11 +1,6 @@
 """Choose the manager that sends the alert about a lost quorum, since there is no leader to send it.
 
-Each manager decides for itself: among the managers that are alive, the one with the lowest node ID sends the alert.
-`control`, the cluster's shared JSON document, lists the managers. Another manager counts as alive in two cases:
-
-- Its *beat* has changed lately. That is a health report which it writes to the cluster's store. The key `led` in a beat
-  is set if its writer sees a leader. On SSH hosts, the store is in the swarm, and cannot be read without a quorum.
-- Its agent has lately sent a report directly to this manager's INBOX.
+Each manager decides for itself: the living one with the lowest node ID sends it.
 """
 
 from __future__ import annotations
@@ -22,7 +17,11 @@ _BEAT_TTL = 90.0  # seconds; without a quorum, a manager's main loop is slow
 
 
 class Survivors:
-    """Tracks which other managers are alive during one loss of the quorum."""
+    """Tracks which other managers are alive during one loss of the quorum.
+
+    A manager counts as alive if its beat has changed lately, or if its agent has lately sent a report to this manager.
+    On ssh, the beats cannot be read without a quorum.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,19 +1,4 @@
-"""Notice that a machine was replaced automatically, as by an Auto Scaling group, so that an alert can say so.
-
-The leader calls `follow_machines` each time it checks for alerts. A machine passes through three states:
-
-1. Lost: its node has failed or disappeared. The machine is forgotten if it works again, or after a day.
-2. Replaced: the machine is gone, its pool is complete with a new node, and no incident is open for it. An incident is
-   an alert whose all-clear has not been sent.
-3. Reported: one event names all replaced machines. It is delayed while another machine was lost only recently.
-
-The `ledger` is the stored state of the alerts. Its `lost` has {"hostname", "pool", "at"} by instance ID.
-
-`facts` is what the leader knows about the cluster: the `nodes`, the inventory's pools (`outline`), their wanted
-`sizes`, the zones that the provider cannot list (`unlisted`), and the command that holds the cluster's lock
-(`document["running"]`). `facts.machine(id)` is None for a machine that does not exist, and ages are in seconds.
-`node["machine"]` is the state of the node's machine, or None if it has none.
-"""
+"""Notice that a machine was replaced automatically, as by an Auto Scaling group, so that an alert can say so."""
 
 from __future__ import annotations
 
@@ -35,6 +20,10 @@ def follow_machines(
 
     `now` is a Unix time, and `earlier` are the facts of the previous call. While a command such as `roll` is running,
     the machines that still exist are forgotten: what happens to them is the work of a person, and is not reported.
+
+    1. Lost: its node has failed or disappeared. The machine is forgotten if it works again, or after a day.
+    2. Replaced: the machine is gone, its pool is complete with a new node, and no incident is open for it.
+    3. Reported: one event names all replaced machines. It is delayed while another machine was lost only recently.
     """
     if facts.unlisted:  # a machine that is not listed may still exist
         return ledger["lost"], []

@@ -1,14 +1,4 @@
-"""Ask the cloud now and then whether the snapshots of data disks have failed or are overdue.
-
-The leader calls `SnapshotWatch.poll` in each round of the alerts. A disk has a problem in two cases:
-
-- The cloud returns a *state* for it, and `judge_snapshots` finds in it that the last snapshot has failed or is overdue.
-- The cloud returns no state for it in two successive answers. Then the disk has lost its *schedule*, the cloud's policy
-  that takes the snapshots. One such answer proves nothing, because `up` may just be creating the schedule.
-
-The `outline` is the part of the inventory that alerts need: here, the pools with the names of their disks. The control
-object, the cluster's shared document, has the cloud's ID of each disk that has been created.
-"""
+"""Ask the cloud now and then whether the snapshots of data disks have failed or are overdue."""
 
 from __future__ import annotations
 
@@ -23,7 +13,11 @@ READ_INTERVAL = 900.0  # seconds between two reads, also after one that has fail
 
 
 class SnapshotWatch:
-    """Keeps the result of the last read. It is not judged again later, as a snapshot may have completed since."""
+    """Keeps the result of the last read. It is not judged again later, as a snapshot may have completed since.
+
+    A disk that two successive answers lack has lost its *schedule*, the cloud's policy that takes the snapshots. One
+    such answer proves nothing, because `up` may just be creating the schedule.
+    """
 
     def __init__(self, context: Context, outline: Outline) -> None:
         self._context = context

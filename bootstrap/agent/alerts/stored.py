@@ -1,9 +1,4 @@
-"""Store the settings and the state of alerts in the swarm, and keep a copy on each manager for times without a quorum.
-
-The leader sends the alerts. Its state is the *ledger*, which passes from one leader to the next. A *subject* is the key
-of what has a problem, such as a node or a service. Its *scope* is the source of information that must answer before the
-problem counts as ended. An *all-clear* is the message that problems have ended.
-"""
+"""Store the settings and the ledger of alerts in the swarm, and keep a copy on each manager for a lost quorum."""
 
 from __future__ import annotations
 
@@ -27,7 +22,7 @@ class Incident(TypedDict):
     """The problems that one message has announced. They get one all-clear, when the last of them has ended."""
 
     since: float  # the Unix time at which the first problem was seen
-    subjects: dict[str, str]  # subject -> scope, for the problems that have not ended
+    subjects: dict[str, str]  # subject -> its `Concern.scope`, for the problems that have not ended
     held: dict[str, list[str]]  # later subject -> its probable causes; it is not announced while they last
     absences: list[str]  # the subjects of nodes that are out of service, which can cause other problems
     lines: dict[str, str]  # subject -> its line in the all-clear; only for a limited number of subjects
@@ -42,7 +37,7 @@ class Message(TypedDict):
     at: float  # Unix time
     problems: list[ProblemEntry]
     omitted: int  # the number of further problems
-    resolved: list[str]
+    resolved: list[str]  # the *all-clear*: a line for each problem that has ended
     events: list[str]
     delivered: list[str]  # the fingerprints of the URLs that need no further attempt
     accepted: bool  # at least one URL has accepted it

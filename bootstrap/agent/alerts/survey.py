@@ -1,15 +1,6 @@
-"""Gather on a manager the facts that the checks of `bootstrap status` need, so that the manager can send alerts.
+"""Gather on a manager the facts that the checks of `status` need, so that it can send alerts.
 
-The command line gets these facts from the inventory and the provider. A manager uses instead:
-
-- the `Outline`: the part of the inventory that the checks need;
-- `context.metadata`: what the agent can learn from its provider about the machines;
-- the `view`: the swarm as this manager sees it, or `Silence` without a quorum;
-- `control`: the control object, which is the cluster's shared record.
-
-alert_watch.py calls `Surveyor.survey` periodically; each call is a *round*. It lists the machines, finds the wanted
-size of each pool, and builds the document that `status` would show (`describe_cluster`). `Facts` bundles all that for
-the checks. A *run* is a command, such as `up`, that holds the cluster's lock.
+The outline and the agent's metadata service take the place of the inventory and the provider.
 """
 
 from __future__ import annotations
