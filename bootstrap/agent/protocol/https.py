@@ -12,7 +12,7 @@ from typing import Any, TypedDict, cast
 PROXY = "https_entry-proxy"  # the service of the proxies
 STACK = "https"
 CERTS = "https_certs"  # the certificate service
-MANAGERS_SITE = "managers.bootstrap.invalid"  # see agent/https/channel.py
+MANAGERS_SITE = "managers.bootstrap.invalid"  # the reserved site through which managers reach a proxy
 # The *sources* of a certificate: a certificate authority, Caddy's internal authority, or the user's own files.
 ACME = "acme"
 INTERNAL = "internal"
