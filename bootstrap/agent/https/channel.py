@@ -1,9 +1,4 @@
-"""Requests from a manager to the entry nodes. They use port 443, because firewalls allow it on every provider.
-
-An entry node is a node on which an HTTPS proxy runs. `Channel` talks to the proxy itself, under the reserved site name
-MANAGERS_SITE: it trusts only the certificate in the secret `link`, and sends the token that the site requires. `visit`
-connects to a user's site, to check it.
-"""
+"""Requests from a manager to the entry nodes. They use port 443, because firewalls allow it on every provider."""
 
 from __future__ import annotations
 
@@ -44,7 +39,11 @@ def find_entries(engine: Engine) -> list[EntryNode]:
 
 
 class Channel:
-    """Sends requests. `certificate` is PEM. All methods raise OSError without an answer within `timeout` seconds."""
+    """Sends requests. `certificate` is PEM. All methods raise OSError without an answer within `timeout` seconds.
+
+    It talks to the proxy itself, under the reserved site name MANAGERS_SITE. It trusts only the certificate of the
+    secret `link`, and sends the token that the site requires.
+    """
 
     def __init__(self, certificate: str, token: str) -> None:
         self._trust = ssl.create_default_context(cadata=certificate)

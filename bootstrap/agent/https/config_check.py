@@ -1,10 +1,6 @@
-"""Test a new image and Caddyfile for the HTTPS proxies before a manager deploys them in the stack `https`.
+"""Test a new image and Caddyfile on each entry node, with a temporary global service, before they are deployed.
 
-An *entry node* is a node that runs a proxy. The check is a temporary global service that validates the Caddyfile on
-each entry node, and exits. A rollback would come too late: a proxy must stop before its successor starts, since both
-need the same ports.
-
-PROXY is the service of the proxies, and CERTS the service that obtains their certificates.
+A rollback would come too late: a proxy must stop before its successor starts, since both need the same ports.
 """
 
 from __future__ import annotations

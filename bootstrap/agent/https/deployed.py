@@ -1,8 +1,7 @@
 """Read the configuration of the running stack `https`, so that `up --stack` can keep the sites of the other stacks.
 
-That built-in stack has two services: PROXY serves the sites, and CERTS obtains their certificates. The configuration is
-in the configs and secrets of CERTS. Swarm never returns a secret, so the command line makes two requests: `find_layout`
-runs on a manager and names a container of CERTS, and `read_files` then reads the files on that container's node.
+Swarm never returns a secret. So `find_layout` runs on a manager and names a container, and `read_files` reads the files
+on that container's node.
 """
 
 from __future__ import annotations

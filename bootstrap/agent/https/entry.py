@@ -1,21 +1,6 @@
 """Give this node's HTTPS proxy its configuration and its certificates.
 
-The proxy is a Caddy container. A node that runs it is an entry node, since traffic enters the cluster there.
-https_loop.py creates an `Entry` for the container, and calls `tick` every second. A tick:
-
-1. reads which configuration Caddy runs, if that is unknown;
-2. writes a marker file for each backend service without tasks;
-3. fetches the *offer*, which the certificate service (another container) makes for all proxies;
-4. writes the offer's certificates into the proxy's folder, from which Caddy gets them without a reload;
-5. *applies* the offer if it is new: Caddy loads its configuration, which is then saved for the proxy's next start.
-
-The offer has a `config` (the Caddyfile as JSON), its `version`, the `certificates` by site, and the `networks` that the
-proxy needs. `build_config` turns it into Caddy's configuration, and `list_services` returns the backend services in
-one.
-
-The proxy's folder has what last worked, so the proxy starts and serves without the certificate service, and without
-this agent. `Container` sends requests inside the proxy's network namespace. `Attempts.run` logs an error in place of
-raising it.
+The proxy's folder keeps what last worked, so the proxy starts and serves without the certificate service or this agent.
 """
 
 from __future__ import annotations
@@ -67,7 +52,10 @@ class Entry:
         self._held: dict[str, str] = {}  # by site: the PEM text in the proxy's folder, or "" if it has no file
 
     def tick(self) -> None:
-        """Fetch the offer, store its certificates, and load its configuration if that is new."""
+        """Fetch the offer, store its certificates, and load its configuration if that is new.
+
+        Caddy gets the certificates from the proxy's folder, without a reload.
+        """
         if self._loaded is None:
             with suppress(ConnectionRefusedError):  # Caddy is starting
                 self._read_or_load_config()

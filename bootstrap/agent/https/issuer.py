@@ -1,15 +1,4 @@
-"""Tell this node's certificate service which certificates to obtain, and publish what it has for the proxies.
-
-The certificate service is a container of Caddy that talks to the certificate authorities. The proxies are other Caddy
-containers, which serve the sites. https_loop.py calls `Issuer.tick` every second, which takes these steps:
-
-1. Read the `Given`: the settings, Caddy configuration and user's certificates that were deployed with the stack.
-2. Write the *offer*, a JSON document with the configuration and the certificates, which the proxies fetch.
-3. Once the proxies forward ACME challenges to this container, load the *orders* into Caddy: a configuration with the
-   sites' names, by which Caddy obtains and renews their certificates.
-
-The agent reads the container's files over HTTP, from inside the container's network namespace.
-"""
+"""Tell this node's certificate service which certificates to obtain, and publish what it has for the proxies."""
 
 from __future__ import annotations
 
@@ -40,7 +29,10 @@ _PROXY_TIMEOUT = 45.0  # seconds for which the other proxies are awaited, once o
 
 
 def add_orders(config: dict[str, Any], given: Given) -> dict[str, Any]:
-    """Return the service's configuration with the orders by which it obtains and renews the certificates."""
+    """Return the service's configuration with the orders by which it obtains and renews the certificates.
+
+    The *orders* are the sites' names with their issuers.
+    """
     sources = given.sources  # by site: where its certificate comes from: "acme", INTERNAL (Caddy's own CA) or "own"
     issuers = given.settings["issuers"]  # by source: the issuer in Caddy's JSON
     sites_by_source = {}

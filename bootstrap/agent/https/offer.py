@@ -1,10 +1,4 @@
-"""Build the *offer*: the document with the configuration and the certificates that the cluster's HTTPS proxies fetch.
-
-The certificates come from the certificate service, a separate Caddy that talks to the certificate authorities. On its
-node, issuer.py reads that Caddy's files with `read_storage`, then calls `build_offer` and `describe_sites`.
-
-The *source* of a certificate is an authority, INTERNAL (Caddy's own authority) or OWN (the user's files).
-"""
+"""Build the `Offer` for the proxies, and the report on the sites, from the files of the certificate service."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""Find out through a proxy whether a backend answers, and whether it expects TLS although its site sends none.
-
-The proxy is Caddy, and runs on each *entry node*. A *backend* is a service to which it forwards a site's requests. A
-*probe* is a route of the proxy that sends a test request to a backend.
-
-The Caddyfile has the probe /probe/BACKEND. With `build_probes`, the agent of the entry node adds the probes
-/probe/KIND/BACKEND. They send the site's name as `Host`, and their body is the status and the content type of the
-backend's answer, such as `200 text/html`. `probe_backend` calls the probes and interprets the results.
-"""
+"""Find out through a proxy whether a backend answers, and whether it expects TLS although its site sends none."""
 
 from __future__ import annotations
 
@@ -16,6 +8,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from .channel import Channel, EntryNode
 
+# The Caddyfile has the probe /probe/BACKEND, and the agent of the entry node adds /probe/KIND/BACKEND. These send the
+# site's name as `Host`, and their body is the status and the content type of the backend's answer, such as `200
+# text/html`.
 PROBE_PATH = "/probe/"
 # The kinds of probes: plain HTTP, as the site uses, and TLS with the site's name in the handshake.
 _PLAIN = "plain"

@@ -1,19 +1,6 @@
 """Build the configuration of a proxy, as Caddy's JSON, from the Caddyfile of an offer.
 
-The offer is the document that the certificate service (CERTS) gives all HTTPS proxies. LINK is the path of the
-certificate with which that service and a proxy verify each other. MANAGERS_SITE is a reserved site through which the
-swarm's managers reach a proxy. A *probe* is a route of that site with which they test a backend.
-
-The configuration has no certificates, so a renewal needs no reload: for each handshake, Caddy fetches the site's file from
-its own loopback.
 Routes that all clusters need are added here, because a change of the Caddyfile would deploy the stack again.
-
-Of the offer, `config` is the Caddyfile as JSON, `services` are the names of the backend services, and the keys of
-`certificates` are the names that are served with TLS. MOUNT is the path of the proxy's folder in its container.
-
-In Caddy's JSON, `apps.http.servers` has servers with `routes`. A route has matchers (`match`) and handlers (`handle`),
-and a handler can have further routes. The route of a site is `terminal`. `dynamic_upstreams` with the source `a` looks
-a backend up in the DNS, where Docker lists its tasks as `tasks.SERVICE`.
 """
 
 from __future__ import annotations
@@ -41,6 +28,9 @@ from .probes import PROBE_PATH, build_probes
 CERTIFICATES = "certificates"  # in the proxy's folder: a file for each site
 STOPPED = "stopped"  # likewise: an empty file for each service without tasks
 OFFER_PATH = "/offer.json"
+# In Caddy's JSON, `apps.http.servers` has servers with `routes`. A route has matchers (`match`) and handlers
+# (`handle`), and a handler can have further routes. The route of a site is `terminal`. `dynamic_upstreams` with the
+# source `a` looks a backend up in the DNS, where Docker lists its tasks as `tasks.SERVICE`.
 _Json = dict[str, Any]
 _NOT_FOUND = {"handler": "static_response", "status_code": 404}
 
@@ -55,7 +45,11 @@ def build_first_config() -> _Json:
 
 
 def build_config(offer: Offer) -> _Json:
-    """Return the proxy's configuration for an offer: its Caddyfile, with our routes and our source of certificates."""
+    """Return the proxy's configuration for an offer: its Caddyfile, with our routes and our source of certificates.
+
+    It has no certificates, so a renewal needs no reload: for each handshake, Caddy fetches the site's file from its own
+    loopback.
+    """
     config = deepcopy(offer["config"])
     _add_probes(config)
     _avoid_failing_lookups(config, offer["services"])

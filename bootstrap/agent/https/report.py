@@ -1,19 +1,4 @@
-"""Check the cluster's HTTPS sites from a manager, for `bootstrap status`. The entry point is `describe_https`.
-
-An *entry node* runs an HTTPS proxy (the service PROXY), and a *backend* is the SERVICE:PORT behind a site. The service
-CERTS obtains the certificates. A `Channel` connects a manager to the proxies, and through them to CERTS.
-
-`describe_https` takes four steps, and collects the results in one EntryState for each entry node:
-
-1. It asks each proxy for the version of its configuration.
-2. It fetches the `Report` of CERTS through one of the proxies.
-3. It probes each backend through each proxy.
-4. It visits each site on each entry node, as a browser would.
-
-The Report has the `version` that the proxies should have, the `sites`, the `backends`, and by site the backend that
-serves the path / (`visits`). Its `copy` is the digest of the archive of all certificates. The leader stores that
-archive in a swarm secret, and `copied` in the result says whether CERTS mounts a secret with the present digest.
-"""
+"""Check the HTTPS sites from a manager, for `status`: ask the proxies, probe the backends, visit the sites."""
 
 from __future__ import annotations
 

@@ -1,16 +1,4 @@
-"""Create and update the swarm secrets that the built-in stack `https` needs for itself.
-
-That stack has a proxy on each *entry node*, and one certificate service (CERTS), which obtains the certificates of the
-sites. A manager reaches that service through a proxy, with a `Channel`. The secrets are:
-
-- LINK: the certificate and key with which the proxy and the certificate service verify each other.
-- KEYS: the token of the managers' requests, and the `seal`, the key with which the service encrypts its copies.
-- The *copies*: archives of the sites' certificates, with which the service can start on any node. Swarm cannot change a
-  secret, so each copy is a new one, named with the prefix COPY and a number. Copy 0 is empty.
-
-`prepare_deployment` creates the secrets before the stack is deployed. After that, the leader calls `update_copy`
-regularly. When asked for a copy, the service answers with its `data`, its `digest`, and its `age` in seconds.
-"""
+"""Create and update the swarm secrets that the built-in stack `https` needs for itself."""
 
 from __future__ import annotations
 
@@ -30,7 +18,9 @@ from bootstrap.agent.swarm.specs import NAMESPACE
 
 from .channel import Channel, find_entries
 
+# The certificate and key with which the proxies and the certificate service verify each other.
 LINK = "bootstrap.https.link"
+# The token of the managers' requests, and the `seal`, the key with which the certificate service encrypts its copies.
 KEYS = "bootstrap.https.keys"
 # The labels of the secrets. Swarm never returns a secret's content, so these repeat what the managers need of it.
 OURS = "bootstrap.https"  # marks all these secrets
@@ -56,7 +46,11 @@ def open_channel(labels: Labels) -> Channel | None:
 
 
 def list_copies(labels: Labels) -> list[str]:
-    """Return the names of the copies, oldest first."""
+    """Return the names of the copies, oldest first.
+
+    A *copy* is an archive of the sites' certificates, with which the certificate service can start on any node. Swarm
+    cannot change a secret, so each copy is a new one, named with the prefix COPY and a number. Copy 0 is empty.
+    """
     return sorted((name for name in labels if name.startswith(COPY)), key=_number)
 
 
@@ -124,7 +118,10 @@ def _create(engine: Engine, name: str, text: str, labels: dict[str, str]) -> Non
 
 
 def _copy_path(labels: Labels) -> str:
-    """Return the URL path that requests a copy. The answer has no `data` if it equals the newest stored copy."""
+    """Return the URL path that requests a copy.
+
+    The answer has its `digest`, its `age` in seconds, and its `data` unless it equals the newest stored copy.
+    """
     newest = list_copies(labels)[-1]
     return f"copy.json?digest={labels[newest][DIGEST]}"
 
