@@ -1,5 +1,5 @@
-"""Send the logs of this node's tasks to a destination, and read them for `bootstrap logs --service`.
+"""Send the logs of this node's tasks to the log destination, and read them for `bootstrap logs --service`.
 
-The engine writes to files, with its driver json-file or local, and a process of its own sends what the engine has written. So no
-container ever waits for the destination. Nodes of a cluster without `logs` load only `state`.
+The engine writes files, and a separate process sends them, so no container ever waits for the destination. Without
+`logs`, nodes load only `state`.
 """

@@ -1,16 +1,7 @@
 """The log files of one container that are not sent yet.
 
 They are hard links to the engine's files. So nothing is copied, and they stay if the engine rotates them or removes the
-container. The links are numbered from the oldest, and a Position is (number of a link, offset in its file). A *record*
-is what the log driver writes at a time. A *message* is one or more records: a whole line, or a stack trace. A message's
-ID is made of its position, so it is the same if the message is sent again.
-
-The buffer, which has the backlogs of all containers, calls `follow` to link new files, `read` for the next messages,
-and `advance` once the log destination has received them. It calls `drop` to skip lines if it is full.
-
-The Driver knows the format of the files: `split` yields the (start, end) of each record in some bytes, and `decode`
-returns a record, or None if it is damaged. `messages.join` joins records to messages, and `count_finished` returns how
-many of the first messages cannot grow any more.
+container.
 """
 
 from __future__ import annotations
@@ -30,7 +21,7 @@ from .log_files import LogFile, list_files, measure_file
 from .messages import Placed, Position
 
 CHUNK_BYTES = 1 << 20  # bytes that are read at a time
-_ID = "-%06x-%010x"  # follows the container's ID: the position at which a message begins
+_ID = "-%06x-%010x"  # follows the container's ID: where a message begins, so it is the same if that is sent again
 
 
 class Backlog:

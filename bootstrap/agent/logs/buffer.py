@@ -1,17 +1,4 @@
-"""The lines of all tasks on this node that the log destination has not confirmed, up to a limit.
-
-Each container has a Backlog: a folder with numbered hard links to its log files, and the Position (number of the link,
-offset) up to which they are sent. The links keep the lines when the engine rotates or deletes the files.
-
-The process that sends the logs calls `collect` to link new files. For each batch, it calls `trim`, `take`, `confirm`
-once the destination has the batch, and `save`. A Batch is a list of (Source, entries), where the Source names the task.
-
-state.json has these keys:
-
-- `positions`: the Position of each container.
-- `begun`: by container, the time of each file's first record. If that changes, the file was truncated.
-- `lost`: {"lines": number of lost lines, "at": time of the last loss, "causes": {cause: its last time}}.
-"""
+"""The lines of all tasks on this node that the log destination has not confirmed, up to a limit."""
 
 from __future__ import annotations
 
@@ -44,6 +31,13 @@ class Buffer:
     """One thread calls `collect`, and another one the other methods. `limit` is in bytes.
 
     It reads the engine's files and not its API, so it also works while the engine is off.
+
+    For each batch, the sender calls `trim`, `take`, `confirm` once the destination has the batch, and `save`.
+    state.json has these keys:
+
+    - `positions`: the Position of each container.
+    - `begun`: by container, the time of each file's first record. If that changes, the file was truncated.
+    - `lost`: {"lines": number of lost lines, "at": time of the last loss, "causes": {cause: its last time}}.
     """
 
     def __init__(self, context: Context, limit: int, driver: str = "") -> None:

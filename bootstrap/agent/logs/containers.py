@@ -1,11 +1,4 @@
-"""Read the logs that this node's engine still has of a service, with whichever driver its containers use.
-
-`read` answers a query of the command line, which follows a log by repeating the query with the `since` of the last
-answer. `read_task_log` reads the log of one task on any node.
-
-The engine splits a long line into several records of about PART_BYTES. A line is *unfinished* if its last record is
-full and has no line break, so that more of it will follow.
-"""
+"""Read the logs that the engine still has of a service or a task, with whichever driver its containers use."""
 
 from __future__ import annotations
 
@@ -44,7 +37,8 @@ def read(context: Context, query: LogQuery) -> LogPage:
     """Return the lines that this node has of `query["service"]`, as far as they match `since` and `grep`.
 
     Besides `lines`, the answer has `cut` (older lines were left out), the `since` for the next query, and the `volumes`
-    on this node in which a log server has stored lines of the service.
+    on this node in which a log server has stored lines of the service. The command line follows a log by repeating the
+    query with that `since`.
 
     An unfinished line is left out at first. After MAX_LINE_MICROS it is returned as it is, and a later query returns it
     again when it is complete.

@@ -1,8 +1,4 @@
-"""Parse the log files that Docker's log drivers `json-file` and `local` write.
-
-The engine splits a line into records of 16 KiB, also within a character. `local` keeps the bytes. `json-file` writes
-U+FFFD for each byte of such a character, so nothing can restore it.
-"""
+"""Parse the log files that Docker's log drivers `json-file` and `local` write."""
 
 from __future__ import annotations
 
@@ -28,7 +24,11 @@ _ORDINAL = 3
 
 
 class Record(NamedTuple):
-    """A line, or a part of one. Only the last part has a line break. `size` is its length as JSON, in bytes."""
+    """A line, or a part of one. Only the last part has a line break. `size` is its length as JSON, in bytes.
+
+    The engine splits a line into records of PART_BYTES, also within a character. `local` keeps the bytes. `json-file`
+    writes U+FFFD for each byte of such a character, so nothing can restore it.
+    """
 
     time: int  # Unix time in microseconds
     stream: str

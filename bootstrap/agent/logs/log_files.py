@@ -1,7 +1,4 @@
-"""List and measure the log files that the engine writes for a container.
-
-A record is what the log driver writes at a time: a line, or a part of a long line.
-"""
+"""List and measure the log files that the engine writes for a container."""
 
 from __future__ import annotations
 

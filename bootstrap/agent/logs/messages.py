@@ -1,9 +1,4 @@
-"""Join a container's log records into messages: the parts of a long line, and the lines of a stack trace.
-
-A record is what the engine's log driver writes at a time: a line, or up to PART_BYTES of a longer line. Its `stream` is
-stdout or stderr, and its `time` is in microseconds. `join` builds the messages, `count_finished` says how many can be
-sent already, and `decode` returns the text of a message.
-"""
+"""Join a container's log records into messages: the parts of a long line, and the lines of a stack trace."""
 
 from __future__ import annotations
 

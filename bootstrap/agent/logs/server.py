@@ -1,10 +1,7 @@
 """Send messages to a server that accepts syslog (RFC 5424 and 5425) or GELF over TLS.
 
-Neither protocol has acknowledgements. So each batch has a connection of its own, and counts as received when the server
-has read it to the end and closed the connection.
-
-A Batch is a list of (Source, entries). The Source has the names of a task, and each entry is (time in microseconds
-since 1970, ID, "stdout" or "stderr", message).
+Neither has acknowledgements. So each batch has its own connection, and counts as received when the server has read it
+all and closed that.
 """
 
 from __future__ import annotations

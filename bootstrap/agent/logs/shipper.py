@@ -1,13 +1,4 @@
-"""The process that sends this node's logs: `bootstrap-logs.service`, which exists only while the inventory has `logs`.
-
-`start` launches the unit, which calls `run`. The `Buffer` collects the tasks' lines from the engine's log files. The
-`Sink` sends them to a log server, or to the cloud's log service. `Attempts.run` logs the error of an action instead of
-raising it.
-
-Keys of `settings`: `buffer` is the buffer's limit in bytes, and `multiline` says whether a stack trace is one message.
-`to` is the URL of a log server; without it, the cloud's service is used. If `volume` is set, a log server's files in
-that volume are deleted after `keep` seconds.
-"""
+"""The process that sends this node's logs: `bootstrap-logs.service`, which exists only with `logs`."""
 
 from __future__ import annotations
 
@@ -66,7 +57,12 @@ def start(context: Context) -> None:
 
 
 def read_settings(context: Context) -> dict[str, Any]:
-    """Return the inventory's `logs` and the engine's `driver` from agent.json, which can change; {} if logs are off."""
+    """Return the inventory's `logs` and the engine's `driver` from agent.json, which can change; {} if logs are off.
+
+    `buffer` is the buffer's limit in bytes, and `multiline` says whether a stack trace is one message. `to` is the URL
+    of a log server; without it, the cloud's service is used. If `volume` is set, a log server's files in that volume
+    are deleted after `keep` seconds.
+    """
     daemon = read_json(context.paths.config).get("daemon") or {}
     if not daemon.get(dockerd.LOGS):
         return {}

@@ -1,10 +1,4 @@
-"""Read and expire the files of a log server (rsyslog) that runs on this node and keeps the logs in a Docker volume.
-
-There is one file for each service and hour in UTC: `SERVICE/2026-01-02T03.log`.
-
-Each line has the time, the structured data of syslog, and the message as a JSON string: see
-inventories/stacks/logs/rsyslog.conf.
-"""
+"""Read and expire the files of a log server (rsyslog) that runs on this node and keeps the logs in a Docker volume."""
 
 from __future__ import annotations
 
@@ -23,6 +17,8 @@ from .server import MAX_APP_NAME
 
 PAGE_BYTES = 8 << 20  # bytes that one call reads
 _HOUR = len("2026-01-02T03")  # characters of a time stamp or a file's name that name the hour
+# There is one file for each service and hour in UTC: `SERVICE/2026-01-02T03.log`. Each line has the time, the
+# structured data of syslog, and the message as a JSON string: see inventories/stacks/logs/rsyslog.conf.
 _FILE = re.compile(r"\d{4}-\d\d-\d\dT\d\d\.log")
 _LINE = re.compile(r'\0*(\S+) \[swarm@32473((?: \w+="[^"]*"){7})\] (".*")')
 _NAME = re.compile(r'(\w+)="([^"]*)"')
