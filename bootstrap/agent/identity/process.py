@@ -1,10 +1,6 @@
 """The process of `bootstrap-identity.service`, an HTTP server that gives containers their cloud credentials.
 
-In the inventory, a pool of machines can have an `identity`: the cloud role or service account that its containers use.
-Firewall rules redirect the containers' requests for the cloud's metadata service to this server. An `Issuer`, of which
-each cloud has its own, obtains the identity's credentials, and answers as the metadata service would.
-
-This process is separate from the main process of the node's agent, which starts only after the first tasks.
+It is separate from the resident agent, which starts only after the first tasks.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Answer the HTTP requests that containers send to the cloud's metadata address.
 
-Firewall rules (firewall.py) redirect these requests to this small HTTP server. process.py starts it with a `Responder`,
-which answers with the cloud credentials that are meant for the containers. The server runs as root, so it trusts
-nothing that a container sends.
+The server runs as root, so it trusts nothing that a container sends.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Prepare a machine with an `identity` for the start of its engine, and report the state of the server.
-
-The server gives containers the cloud credentials of that identity. Firewall rules lead their requests for the cloud's
-metadata service to it.
-"""
+"""Prepare a machine with an `identity` for the start of its engine, and report the state of the identity's server."""
 
 from __future__ import annotations
 
