@@ -1,7 +1,4 @@
-"""Choose the node for a job: a task that runs once with the settings of a service, such as a database migration.
-
-A job is constrained to that one node, since swarm would run it again elsewhere if its node were removed.
-"""
+"""Choose the one node for a job, since swarm would otherwise run it again elsewhere if its node were removed."""
 
 from __future__ import annotations
 

@@ -1,16 +1,4 @@
-"""Create a job for a migration or `bootstrap run`, with a service's image, variables, secrets, networks and volumes.
-
-The request names the `service`, and has `overrides` for its container and the registry `logins`. The job copies the
-deployed service, unless the request also has a stack's compose `files`. Then the service's spec comes from a
-*rehearsal*, which runs `docker stack deploy` on the files without changing the swarm. It returns a `Wanted` for each
-service: its `spec`, its registry `login`, and the requests that create the `networks` of its stack.
-
-If the request names a `migration`, the job is labelled with its release (the version of the stack that is being
-deployed). Any other job gets a lease, and the leader removes the job if that lease is not renewed.
-
-The *home* of a volume is the machine or data disk that has its files. A *pin* is a placement constraint that keeps a
-service at the home of one of its volumes.
-"""
+"""Create a job for a migration or `bootstrap run`, with the settings of a service."""
 
 from __future__ import annotations
 
@@ -108,8 +96,9 @@ def _is_related(spec: Spec, other: Spec) -> bool:
 def _rehearse_files(context: Context, request: JobRequest) -> dict[str, Wanted]:
     """Rehearse the deployment of the request's files, and return their services by name.
 
-    It also creates the stack's missing configs and secrets, and the missing networks of the job's service, as the
-    deployment would do later. The stack's variables are stored, so that error messages can be redacted.
+    A rehearsal runs `docker stack deploy` without changing the swarm. This function also creates the stack's missing
+    configs and secrets, and the missing networks of the job's service, as the deployment would do later. The stack's
+    variables are stored, so that error messages can be redacted.
     """
     engine = context.engine
     stack = request["stack"]

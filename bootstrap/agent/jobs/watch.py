@@ -1,9 +1,4 @@
-"""Wait for a few seconds until a job, a swarm service with one task that runs once, ends or prints something.
-
-The command line calls `watch_job` in a loop, and passes the cursor of the last answer. A cursor is
-{"stdout": (timestamp, bytes), "stderr": ...}: the timestamp of the last output that the command line has received, and
-how many bytes with that timestamp it has received.
-"""
+"""Wait for a few seconds until a job ends or prints something. The command line calls this in a loop."""
 
 from __future__ import annotations
 
