@@ -1,5 +1,5 @@
-"""The *port filter* of a host on `ssh`, which closes the ports of the swarm, the agent and the metrics to the internet.
+"""The port filter of a host on `ssh`. A host has one from the moment it has saved its peers.
 
-A host has a filter from the moment it has saved its *peers* (protocol/peers.py). The first ones come from the command
-line, before the host joins. From then on, filter_loop.py restores the rules, and peers_loop.py updates the peers.
+The command line gives it the first peers before it joins. Then filter_loop.py restores the rules, and peers_loop.py
+updates the peers.
 """

@@ -1,7 +1,6 @@
 """Restore Docker's rules for encrypted networks after a reload of the host's firewall.
 
-For each such network, one rule marks its outgoing packets for IPsec, and one drops those that arrive as plain text.
-Without them, the network continues as plain text. Engines restore them only from 29.9.3 on, and only for firewalld.
+Without them, a network continues as plain text. Engines restore them only from 29.9.3 on, and only for firewalld.
 """
 
 from __future__ import annotations
@@ -27,6 +26,9 @@ def keep_rules(context: Context, mangle: Sequence[str]) -> None:
 
     `mangle` has the lines of that table before the port filter was written. Only a reload also deletes the filter, while
     the engine deletes its rules whenever a network's last container on this host ends.
+
+    For each encrypted network, one rule marks its outgoing packets for IPsec, and one drops those that arrive as plain
+    text.
     """
     if not any(line.startswith("-P OUTPUT ") for line in mangle):  # the chain could not be listed
         return

@@ -1,7 +1,6 @@
 """Save this host's peers, and keep the rules of its port filter equal to them.
 
-The peers are in two files. The one in /run is current, and can be written while the disk is full. The other is for the
-next boot. Each function holds a lock, because commands and two loops of the resident agent call them.
+Changes hold a lock, because commands and two loops of the resident agent make them.
 """
 
 from __future__ import annotations
@@ -196,7 +195,10 @@ def _set_mark(context: Context, name: str, is_set: bool) -> bool:
 
 
 def _paths(context: Context) -> tuple[str, str]:
-    """Return the current file of the peers, and the one for the next boot."""
+    """Return the current file of the peers, and the one for the next boot.
+
+    The first is in /run, so it can be written while the disk is full.
+    """
     return context.paths.at(PEERS_FILE), os.path.join(context.paths.state, "peers.json")
 
 

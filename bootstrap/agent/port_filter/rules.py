@@ -1,12 +1,4 @@
-"""Write the port filter's rules with iptables, which every engine in a swarm needs too.
-
-They are in two chains of the table `mangle`. It comes before `filter`, where ufw and Docker have their rules, so no rule
-there lets a packet skip ours. Ours only drop or return, so the host's own firewall still decides about all else.
-Published ports of containers do not pass the chain INPUT.
-
-For TCP, only the first packet of a connection is dropped. So the filter never ends a connection, and does not affect
-one that this host opens from a local port with the same number.
-"""
+"""Write the port filter's rules with iptables, which every engine in a swarm needs too."""
 
 from __future__ import annotations
 
@@ -20,6 +12,9 @@ from bootstrap.agent.protocol.names import GATEWAY_BRIDGE, RAFT_PORT
 from bootstrap.agent.protocol.peers import PRIVATE_NETWORKS, Peers
 
 PROGRAMS = {4: "iptables", 6: "ip6tables"}  # by IP version
+# This table comes before `filter`, where ufw and Docker have their rules, so no rule there lets a packet skip ours.
+# Ours only drop or return, so the host's own firewall still decides about all else. Published ports of containers do
+# not pass the chain INPUT.
 _TABLE = "mangle"
 _PORTS = "BOOTSTRAP-PORTS"  # selects the packets to the closed ports
 _PEERS = "BOOTSTRAP-PEERS"  # drops them unless their sender is accepted
@@ -35,7 +30,11 @@ class Ports(NamedTuple):
 
 
 def build(version: int, ports: Ports, peers: Peers) -> list[str]:
-    """Return the rules for one IP version, in the order and the spelling of `iptables --list-rules`."""
+    """Return the rules for one IP version, in the order and the spelling of `iptables --list-rules`.
+
+    For TCP, only the first packet of a connection is dropped. So the filter never ends a connection, and does not
+    affect one that this host opens from a local port with the same number.
+    """
 
     def select(addresses: Sequence[str]) -> list[str]:
         length = 32 if version == 4 else 128

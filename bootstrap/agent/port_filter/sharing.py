@@ -1,7 +1,6 @@
 """Read the cluster's present peers: a manager from the swarm, and a worker from a manager's agent.
 
-The worker opens the connection, so its own filter does not matter. It sends QUESTION, and gets a line with the peers, or
-with null if the manager has no quorum.
+The worker opens the connection, so its own filter does not matter.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from bootstrap.agent.reports.sender import Manager, connect
 from bootstrap.agent.reports.tls import Credentials
 from bootstrap.agent.swarm import nodes
 
-QUESTION = b'"peers"\n'
+QUESTION = b'"peers"\n'  # the answer is a line with the peers, or with null if the manager has no quorum
 _ANSWER_TTL = 10.0  # seconds
 
 
