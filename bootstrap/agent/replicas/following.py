@@ -1,14 +1,4 @@
-"""Autoscale the replicas of services by their CPU load. The leader calls `Following.run` once in each round.
-
-A service is *followed* if it has valid autoscaling labels. A round does this for each followed service:
-
-1. `load.measure` adds up the CPUs that its tasks use, from the reports that the nodes have sent to the `Inbox`.
-2. The service's `Rule`, which remembers recent loads, returns a `Decision` with a new number of replicas, or None.
-3. `writes.scale` applies the decision. It first removes the *nodeless* tasks, which no node can run.
-
-While the leader reschedules a service's tasks, it temporarily changes that service's spec. This is called a
-*transition*; `as_deployed` returns the service without those changes.
-"""
+"""Autoscale services: in each round, the leader measures their CPU load, asks the rule, and writes the replicas."""
 
 from __future__ import annotations
 

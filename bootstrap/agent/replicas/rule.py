@@ -1,22 +1,6 @@
 """Decide how many replicas an autoscaled service needs for its CPU load.
 
 The rule follows Kubernetes' horizontal autoscaler, but never shrinks a service while a part of its load is unknown.
-
-The *demand* is the number of tasks that could carry the load if each used exactly the target. For example, 3 CPUs in
-use, with 1 CPU reserved per task and a target of 50%, are a demand of 6. It comes from what all tasks use together, so
-it does not rise with the number of replicas, and tasks that wait for machines do not increase it.
-
-The leader calls `Rule.decide` in each *round* of its loop. That averages the last loads, and then chooses:
-
-- If the number of replicas is outside the limits, the service returns to the nearest limit at once.
-- If the demand exceeds the replicas by more than the tolerance, the service grows towards the demand, by a limited
-  step.
-- Otherwise it shrinks to the highest need of the last `limits.idle` seconds, but only if no replica's load is unknown.
-
-A `Load` has the `cpus` that the `measured` tasks use together, and counts the other replicas:
-- `unknown`: their load is not known, for example because they are starting.
-- `ended`: they have no task, and their restart policy forbids another one.
-- `replaceable`: the ended replicas that ended long ago. When the service grows, it adds others in their place.
 """
 
 from __future__ import annotations
@@ -44,7 +28,19 @@ class Decision(NamedTuple):
 
 
 class Rule:
-    """The rule for one service, with its history. A new leader has none, so it waits `idle` seconds to shrink."""
+    """The rule for one service, with its history. A new leader has none, so it waits `idle` seconds to shrink.
+
+    The *demand* is the number of tasks that could carry the load if each used exactly the target. For example, 3 CPUs
+    in use, with 1 CPU reserved per task and a target of 50%, are a demand of 6. It comes from what all tasks use
+    together, so it does not rise with the number of replicas, and tasks that wait for machines do not increase it.
+
+    `decide` averages the last loads, and then chooses:
+
+    - If the number of replicas is outside the limits, the service returns to the nearest limit at once.
+    - If the demand exceeds the replicas by more than the tolerance, the service grows towards the demand, by a limited
+      step. It also gets new replicas in place of the `replaceable` ones.
+    - Otherwise it shrinks to the highest need of the last `limits.idle` seconds, if no replica's load is unknown.
+    """
 
     def __init__(self) -> None:
         self._replicas = 0  # as last seen or set
