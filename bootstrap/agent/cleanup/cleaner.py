@@ -1,18 +1,6 @@
 """Remove the containers of ended tasks and unused images until the disk has room again. Nothing is removed by force.
 
-cleanup_loop.py calls `observe` regularly, and `clean` when a disk is too full. `observe` keeps the *history*, a file
-that records the images that this node's tasks have used. For each image ID, it has the `source` from which the image
-can be pulled, and the `services` that have used it. Only such images are removed, and only if they can be pulled again.
-*Copies* are an exception: images that `up` has copied to the node without a registry.
-
-`clean` removes in this order, and skips each removal whose disk has room again:
-
-1. the containers of ended tasks, and images that newer ones have replaced (these removals have the `rank` OLD);
-2. old copies;
-3. the images of removed services, and then the previous versions of the other services.
-
-A `Removal` has its `rank`, a `kind` (CONTAINER, IMAGE or COPY), and the `id` of its object. `UsedNames` is the set of
-the names of the swarm's services and of the images that these need.
+An image is removed only if tasks have used it and it can be pulled again, or if it is an old copy from `up`.
 """
 
 from __future__ import annotations
@@ -134,6 +122,9 @@ class Cleaner:
 
     def clean(self, until: float) -> bool:
         """Remove containers and images until at most `until` percent of their disks are used, or nothing is left.
+
+        Ended containers and replaced images come first, then old copies, the images of removed services, and the
+        previous versions of the other services.
 
         Returns False if it has to wait for a container that has just ended, and must be called again in a few seconds.
         """

@@ -1,8 +1,4 @@
-"""Measure what fills the disk of this node's engine.
-
-A `DiskPart` is one use of the disk, such as {"kind": "volumes", "bytes": 5000000, "largest": "shop_db"}. `largest` is
-the volume, service or container with the most bytes in it, or "".
-"""
+"""Measure what fills the disk of this node's engine."""
 
 from __future__ import annotations
 

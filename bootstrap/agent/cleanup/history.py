@@ -1,7 +1,6 @@
-"""Remember which images the tasks of this node have used, so that cleaner.py can decide which images to remove.
+"""Remember which images the tasks of this node have used.
 
-The node must keep this history itself: the engine forgets a use with its container, and only managers know the
-services.
+The engine forgets a use with its container, and only managers know the services.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""Decide which containers and images the disk cleanup may remove, and in which order.
-
-The history has a `Use` for each image that this node's tasks have used, by image ID:
-
-- `source`: REPOSITORY@DIGEST, from which the image can be pulled again, or "".
-- `tags`: the tags by which tasks have pulled it.
-- `services`: by service name, when that service last created a container with it.
-- `until`: when its last task ended; None while a task has not ended.
-"""
+"""Decide which containers and images the disk cleanup may remove, and in which order."""
 
 from __future__ import annotations
 

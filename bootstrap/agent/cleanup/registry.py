@@ -1,8 +1,4 @@
-"""Find out whether an image can be pulled again. A node's disk cleanup asks this before it deletes an image.
-
-A `Use` is what the node remembers about an image. Its `source` is the REPOSITORY@DIGEST from which the image would be
-pulled again, and `pulled` says whether it is certain that the image has been in that repository.
-"""
+"""Find out whether an image can be pulled again. A node's disk cleanup asks this before it deletes an image."""
 
 from __future__ import annotations
 
