@@ -41,10 +41,18 @@ def test_the_files_of_an_anonymous_volume_get_a_name(tmp_path, version):
         rows = face.run("ssh", str(face.file), "--service", service, "--", "cat", "/data/rows", code=None).stdout
         return [row for row in rows.split() if row != "row"]
 
+    def read_hostnames():
+        words = ("--", "cat", "/etc/hostname")
+        return [
+            face.run("ssh", str(face.file), "--service", f"{own}_app", *words).stdout for own in ("plain", "project")
+        ]
+
     try:
         face.run("up", str(face.file), "--yes", env=released)
         eventually("the nodes report the files", lambda: json.dumps(face.plan()).count("gets the files") == 2)
+        hostnames = read_hostnames()
         face.up()
+        assert read_hostnames() == hostnames  # RabbitMQ finds its files by it
         assert [read_events(f"{stack}_app") for stack in ("plain", "project")] == [["start", "end", "start"]] * 2
         assert face.plan()["changes"] == []
 

@@ -119,6 +119,7 @@ class Deployment(TypedDict):
     written: NotRequired[dict[str, list[str]]]  # by service: the volumes and folders that it mounts writable
     former: NotRequired[Mapping[str, list[str]]]  # by volume or folder: the services of any stack that lose it
     hostnames: NotRequired[dict[str, Hostname]]  # by service
+    named: NotRequired[list[str]]  # the services whose anonymous volumes get names, although the files are unchanged
     removed: NotRequired[list[str]]  # for a preview: the stacks that the same plan removes
     subpaths: NotRequired[list[str]]  # the services that have a mount with `volume.subpath`
     # The kind of each bind mount from a Compose project's folder, by path: FILES, EMPTY or DATA (model/translated.py).

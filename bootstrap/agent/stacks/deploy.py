@@ -119,7 +119,7 @@ def _write_services(
     """
     complete: Deployment = {**wanted, "env": {**wanted["env"], **object_names}}
     is_written = False
-    if _has_only_new_password(start.before, start.services, wanted):
+    if "named" not in wanted and _has_only_new_password(start.before, start.services, wanted):
         is_written = replace_logins(context, name, complete, start.services)  # False if the client is needed after all
     remarks = [] if is_written else _run_stack_deploy(context, name, complete, start.resolve, start.former)
     apply_deployed_ports(context, name, start.services)

@@ -49,7 +49,7 @@ def choose_hostnames(engine: Engine, before: Record, wanted: Deployment, *, is_r
             chosen[name] = _read_spec_hostname(service)
         elif name in recorded:
             chosen[name] = recorded[name]
-        elif service and not is_release:
+        elif service and not is_release and name not in wanted.get("named", ()):
             chosen[name] = ""
         elif service:
             chosen[name] = _read_container_hostname(engine, service) or entry["default"]

@@ -258,7 +258,7 @@ def describe_allowed(survey: DataSurvey, losses: Sequence[Loss], anonymous: Mapp
     on_nodes = [loss for loss in losses if loss.fate not in (Fate.UNUSED, Fate.DROPPED) and loss.data.holder]
     unused = [loss.data for loss in losses if loss.fate is Fate.UNUSED]
     dropped = {loss.data.name: loss.data for loss in losses if loss.fate is Fate.DROPPED}
-    notes = [*_note_nodes(survey, on_nodes), *_note_unused(unused)]
+    notes = [*_note_nodes(survey, on_nodes), *_note_unused(survey, unused)]
     for name, data in sorted(dropped.items()):
         files = f"the files in {shorten_list(anonymous[name])} of service {min(data.services)}"
         message = f"{files} are in an anonymous volume, and are deleted with its task"
@@ -300,7 +300,7 @@ def _describe_effect(survey: DataSurvey, loss: Loss) -> str:
     return _EFFECTS[loss.fate]
 
 
-def _note_unused(unused: Sequence[Data]) -> Iterator[Note]:
+def _note_unused(survey: DataSurvey, unused: Sequence[Data]) -> Iterator[Note]:
     """Yield one note for each place that its services no longer use, with all nodes that have a copy."""
     for name in sorted({data.name for data in unused}):
         copies = [data for data in unused if data.name == name]
@@ -308,7 +308,9 @@ def _note_unused(unused: Sequence[Data]) -> Iterator[Note]:
         if holders := shorten_list(sorted({data.holder for data in copies} - {""})):
             message += f" on {holders}"
         message += f", because {shorten_list(sorted(copies[0].services))} will not use its files any more"
-        yield Note("volume_left", None, message, "its files are neither deleted nor copied")
+        is_cleaned = read_mark(name) and copies[0].services.keys() & survey.mounted["global_services"]
+        fate = "the nodes delete it later" if is_cleaned else "its files are neither deleted nor copied"
+        yield Note("volume_left", None, message, fate)
 
 
 def note_unknown(survey: DataSurvey, step: Step, error: BootstrapError) -> Iterator[Note]:

@@ -9,7 +9,6 @@ from bootstrap.agent.protocol.requests import VolumeName
 from bootstrap.model.resource import FieldChange
 from bootstrap.remote.agent import Agent
 
-UNNAMED = FieldChange("volumes", None, None, "get names")  # marks the change of a stack until its namings are known
 _TIMEOUT = 30.0  # seconds
 
 

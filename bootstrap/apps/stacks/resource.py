@@ -91,6 +91,8 @@ class SwarmStack(Resource):
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)
     # By volume or folder: its former services, which must end before a service of this stack writes to it.
     former: Mapping[str, list[str]] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
+    # The services that have data in an anonymous volume, and the steps that move it into their image volumes.
+    unnamed: frozenset[str] = field(default=frozenset(), compare=False, repr=False, kw_only=True)
     namings: tuple[Naming, ...] = field(default=(), compare=False, repr=False, kw_only=True)
     # The commit, time and user of the release.
     origin: Origin | None = field(default=None, compare=False, repr=False, kw_only=True)
@@ -152,6 +154,8 @@ class SwarmStack(Resource):
         if self.origin:
             document["origin"] = self.origin
             document["keeps_images"] = self.keeps_images
+        if self.unnamed:
+            document["named"] = sorted(self.unnamed)
         if self.former:
             document["former"] = self.former
         return document

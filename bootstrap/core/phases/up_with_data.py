@@ -221,7 +221,7 @@ def _deploy_databases(session: Session, agent: Agent, stack: Stack, dumps: Colle
     survey = session.survey_data()  # its stacks have the image volumes of an interrupted run
     stack = next(other for other in survey.cluster.stacks if other.name == stack.name)
     dumped = frozenset(service for service in stack.keeping if f"{stack.name}_{service}" in dumps)
-    stack = PathFinder(survey, session.say, pulls=True).add_volumes(replace(stack, keeping=dumped), {}, logins)
+    stack = PathFinder(survey, session.say, pulls=True).add_volumes(replace(stack, keeping=dumped), {}, logins, dumped)
     require_possible(list(refuse_unseen(stack)))
     stack = keep_pins(stack, survey.control["homes"])
     # `stack.databases` has the texts of the compose files, reduced to the databases.

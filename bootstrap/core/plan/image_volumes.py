@@ -6,7 +6,7 @@ pulls the image. If all that fails, the stack is refused.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Set
 from dataclasses import replace
 
 from bootstrap.agent.protocol import form, verbs
@@ -21,7 +21,6 @@ from bootstrap.apps.data.survey import DataSurvey
 from bootstrap.apps.stacks.image_volumes import refuse_unseen, with_image_volumes
 from bootstrap.apps.stacks.images import MAX_CALLS, NODE_TIMEOUT
 from bootstrap.apps.stacks.logins import Login, describe_logins
-from bootstrap.apps.stacks.naming import UNNAMED
 from bootstrap.apps.stacks.resource import SwarmStack
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
@@ -52,9 +51,11 @@ def plan_image_volumes(
             continue
         stack = with_image_volumes(resource.stack, stacks[resource.name].image_paths)
         if not resource.find_obstacle(change.old):
-            has_new_files = not isinstance(change.old, SwarmStack) or change.old.hash != resource.hash
-            is_release = has_new_files or UNNAMED in change.fields
-            stack = finder.add_volumes(stack, resource.resolved, resource.logins, is_release=is_release)
+            is_release = not isinstance(change.old, SwarmStack) or change.old.hash != resource.hash
+            unnamed = {service.removeprefix(f"{stack.name}_") for service in resource.unnamed}
+            stack = finder.add_volumes(
+                stack, resource.resolved, resource.logins, stack.keeping if is_release else unnamed
+            )
             if fault := replace(resource, stack=stack).find_obstacle(change.old):  # of a database in a new volume
                 refusals.append(fault)
             refusals += _refuse_blocked(survey, stack)
@@ -111,23 +112,23 @@ class PathFinder:
         self._nodes = [node for node in survey.nodes if node["state"] == "ready"]
 
     def add_volumes(
-        self, stack: Stack, resolved: Mapping[str, str], logins: Mapping[str, Login], *, is_release: bool = True
+        self, stack: Stack, resolved: Mapping[str, str], logins: Mapping[str, Login], released: Set[str]
     ) -> Stack:
         """Return the stack with the volumes of its new images, and with its `unseen_images`.
 
-        `resolved` has the image with its digest for each service that keeps its tag, by its name in the swarm. If the
-        files have changed (`is_release`), the services that run with an anonymous volume get a name for it too.
+        `resolved` has the image with its digest for each service that keeps its tag, by its name in the swarm. The
+        `released` services get names for the anonymous volumes with which they run, even without a new image.
         """
         images = {service: resolved.get(f"{stack.name}_{service}", stack.images[service]) for service in stack.keeping}
         new = self._list_new(stack, images)
-        disposable = self._list_scaled(stack, stack.keeping if is_release else new)
+        disposable = self._list_scaled(stack, new | released)
         stack = _keeping(stack, stack.keeping - disposable)
         images = {service: images[service] for service in stack.keeping}
         new -= disposable
-        unnamed = {service for service in images.keys() - new if is_release and self._may_be_unnamed(stack, service)}
+        unnamed = {service for service in (images.keys() & released) - new if self._may_be_unnamed(stack, service)}
         found = self._find_paths(stack, {service: images[service] for service in sorted(new | unnamed)}, logins)
         wanted = {}
-        for service in images if is_release else new:
+        for service in images.keys() & (new | released):
             mark = "" if stack.compose else mark_image(images[service])
             deployed = stack.image_paths.get(service, ImagePaths(mark=mark))
             if stack.compose:

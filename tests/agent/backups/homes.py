@@ -10,6 +10,7 @@ import pytest
 
 from bootstrap.agent.backups import scripts
 from bootstrap.agent.engine.api import EngineError
+from bootstrap.agent.errors import AgentError
 from bootstrap.agent.leader import homes
 from bootstrap.agent.protocol.constraints import all_hold, read_facts
 from bootstrap.agent.protocol.names import LABEL_INSTANCE, LABEL_JOB
@@ -111,7 +112,8 @@ class DataSwarm(Swarm):
         own = (task for task in self.containers.values() if (task["NodeID"], task["Name"]) == (key, request["service"]))
         (volume,) = (task["Anonymous"][request["path"]] for task in own)
         present = self.volumes[key].get(request["volume"], Volume())
-        assert present is volume or present.read_state() == "empty"
+        if present is not volume and present.read_state() != "empty":
+            raise AgentError("cannot move the files", code="data_guard")
         self.volumes[key][request["volume"]] = volume
         return present is not volume
 

@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from bootstrap.agent.errors import AgentError
+from bootstrap.agent.stacks import client
 from bootstrap.errors import BootstrapError
 from tests.agent.backups.homes import Volume
 from tests.core.homes.shop import WEB_1
@@ -61,19 +63,29 @@ def test_the_service_restarts_on_its_node_with_its_files(shop, unnamed, compose)
     assert (find_host(shop), shop.homes, shop.run("plan")["changes"]) == (host, {name: host}, [])
 
 
-@pytest.mark.parametrize("verb", ["name-volume", "stack-deploy"])
-def test_the_next_up_completes_an_interrupted_one(shop, unnamed, verb):
-    def fail(_, called, __):
-        if called == verb:
-            raise BootstrapError("timed out")
+def interrupt(shop, step):
+    """Run an `up` that fails at a verb, or when the manager runs Docker's client."""
 
-    volume, host = deploy_and_write(shop, unnamed)
+    def fail(_, called, *__):
+        if step in (called, "client"):
+            raise (AgentError if step == "client" else BootstrapError)("timed out")
+
     with pytest.MonkeyPatch.context() as patch:
-        before_each_call(patch, fail)
-        assert "error" in shop.attempt("up")
+        if step == "client":
+            patch.setattr(client, "run_client", fail)
+        else:
+            before_each_call(patch, fail)
+        assert "timed out" in shop.attempt("up")["error"]["what"]
+
+
+@pytest.mark.parametrize("mode", ["replicated", "global"])
+@pytest.mark.parametrize("step", ["name-volume", "stack-deploy", "client"])
+def test_the_next_up_completes_an_interrupted_one(shop, unnamed, step, mode):
+    volume, host = deploy_and_write(shop, unnamed, mode=mode)
+    interrupt(shop, step)
 
     shop.run("up")
-    assert find_host(shop) == host
+    assert host in shop.swarm.find_hosts(APP)
     assert shop.volumes(host)[list_mounts(shop)["/files"]] is volume
 
 
@@ -98,12 +110,26 @@ def test_a_changed_stack_is_refused_because_swarm_could_roll_it_back(shop, unnam
     shop.refuses(["data_guard", f"--give-up {APP}:anonymous"], "up")
 
 
-def test_files_in_the_named_volume_are_not_replaced(shop, unnamed):
-    deploy_and_write(shop, unnamed)
-    shop.volumes(WEB_1)["shop_anonymous.app.files"] = Volume(rows=["other"])
+def test_after_an_interruption_and_a_crash_the_cure_brings_back_the_moved_files(shop, unnamed):
+    volume, host = deploy_and_write(shop, unnamed)
+    interrupt(shop, "stack-deploy")
+    (task,) = shop.swarm.containers.values()
+    task["Anonymous"] = {"/files": Volume(files={"newer"})}
+    assert shop.attempt("up")["error"]["code"] == "data_guard"
+
+    shop.run("up", "--give-up", f"{APP}:anonymous")
+    assert (find_host(shop), shop.volumes(host)[list_mounts(shop)["/files"]]) == (host, volume)
+
+
+def test_the_other_services_of_the_stack_keep_their_tasks(shop, unnamed):
+    shop.adapt_stack = lambda file: {"files": [file], "compose": True}
+    release(shop, shop={"services": {"app": {"image": "own:1"}, "other": {"image": "own:2"}}})
+    unnamed.undo()
+    tasks = {task["Name"]: task for task in shop.swarm.containers.values()}
+    tasks[APP]["Anonymous"] = {"/files": Volume(files={"row"})}
     shop.run("up")
 
-    assert list_mounts(shop) == {}
+    assert (bool(list_mounts(shop)), tasks["shop_other"]["DesiredState"]) == (True, "running")
 
 
 def test_the_files_are_not_moved_to_a_machine_that_the_plan_deletes(shop, unnamed):
