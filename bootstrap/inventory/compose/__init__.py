@@ -1,5 +1,4 @@
-"""Reads the compose files of a stack as Docker does, and writes what Docker's client on a manager gets.
+"""Reads a stack's compose files, and writes what Docker's client on a manager gets. Start with reading.py.
 
-`reading` has the steps. `docker stack deploy` is the measure for what is valid; what `docker compose` accepts in
-addition is corrected if it has only one meaning.
+`docker stack deploy` defines what is valid. What only `docker compose` accepts is corrected if it has one meaning.
 """

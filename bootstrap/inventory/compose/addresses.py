@@ -1,10 +1,4 @@
-"""Counts the addresses that the services need in each overlay network, if they and the pools have their largest sizes.
-
-Each task needs one, each service one for its virtual IP, and each node with a task one more. `stacks` has each stack by
-name, after its compose files were merged. `count_nodes` returns on how many nodes a service can run, and `find_limits`
-its `min` and `max` if it is autoscaled. `count_room` and `count_room_in` return the usable addresses of a prefix length
-and of a list of subnets.
-"""
+"""Counts the addresses that each overlay network needs when the services and the pools have their largest sizes."""
 
 from __future__ import annotations
 

@@ -1,14 +1,4 @@
-"""Reads what a compose document refers to: env files, and the content of configs and secrets.
-
-The files on this machine do not exist on the manager that runs `docker stack deploy`. So `EnvFiles.attach` and
-`Objects.attach` read them into `collected`, and return the document with other references. reading.py calls both for
-each document, and copies what they have collected into the `Stack`.
-
-A `Node` is a YAML value with its place in a file. `changed`, `with_entry` and `without` return changed copies, and
-`report` records a diagnostic. If a node has `sent`, Docker gets that text in place of its value. `Substitution` has the
-stack's variables in `values`. The names of those that the stack needs are added to its `used`, or to its `contents` if
-they fill a config or secret.
-"""
+"""Reads a document's env files, configs and secrets, and replaces their paths, which do not exist on the manager."""
 
 from __future__ import annotations
 

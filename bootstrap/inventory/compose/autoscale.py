@@ -1,12 +1,4 @@
-"""Checks the labels with which the replicas of a service follow its load.
-
-These are `bootstrap.autoscale.min`, `.max`, `.cpu` and `.idle` under `deploy.labels`. `cpu` is the target for the
-usage, in percent of the CPUs that a task reserves. The checks return nothing: they record diagnostics with `report` or
-`refuse` at a `Node`, which is a YAML value with its place in a file.
-
-A `Service` is merged from all compose files. `labels(path)` returns {key: (text, node)}, `get(path)` a node or None,
-and `text(path)` a text or "". A node is `invalid` if it was reported already, and `missing` has its unset variables.
-"""
+"""Checks the labels `bootstrap.autoscale.*`, with which the replicas of a service follow its load."""
 
 from __future__ import annotations
 

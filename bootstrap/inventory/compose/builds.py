@@ -1,15 +1,6 @@
-"""Read the `build` keys of a stack with `compose: true`, and remove them from its compose files.
+"""Reads the `build` keys of a Compose project, and removes them from its documents.
 
-`bootstrap up` builds the images itself, with `docker buildx bake`. Docker's client on the manager gets only their
-names.
-
-reading.py calls `extract_builds` with the stack's parsed files (documents). It checks each `build` with `_RULES`,
-merges the documents, reads one `Build` for each service, joins equal builds, and removes the keys from the documents.
-
-A `Node` is a YAML value with its place in a file. `changed`, `with_entry` and `without` return changed copies, and
-`report` and `refuse` record a diagnostic. A rule checks a node and returns it, and `apply` records the error of a rule.
-A `Service` is merged from all documents: `every(path)` returns the node of each document, `items(path)` the items of a
-list in all of them, and `labels(path)` a map or a list of `NAME=value` as {name: (text, node)}.
+`up` builds the images itself, with `docker buildx bake`. Docker's client on the manager gets only their names.
 """
 
 from __future__ import annotations

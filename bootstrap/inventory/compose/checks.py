@@ -1,13 +1,4 @@
-"""Checks a merged stack for what Docker's client or swarm would refuse during the deployment.
-
-The checks return nothing. They record diagnostics at a `Node`, which is a YAML value with its place in a file: with
-`report`, or with `refuse` for an error that an unset variable may cause. A node is `invalid` if it was reported
-already. `apply` runs a rule for a single value, and records its error.
-
-A `Service` has one definition in `parts` for each compose file. `get("a.b")` returns the node that applies, or None,
-`text` its text, `every` the node of each part, and `labels` a map as {key: (text, node)}. `Merged.declared` has the
-networks, volumes, configs and secrets by section and key, and lacks a section that is invalid.
-"""
+"""Checks a merged stack for what Docker's client or swarm would refuse during the deployment."""
 
 from __future__ import annotations
 

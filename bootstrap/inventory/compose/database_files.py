@@ -1,7 +1,6 @@
-"""Find the volumes whose files must not be copied while their database runs, because the copy may not start.
+"""Finds the volumes whose files must not be copied while their database runs, because the copy may not start.
 
-CouchDB documents such a copy as safe, since it only appends to its files. Redis and Valkey do so for their snapshot, but
-that can be an hour old, or missing. The databases that a stack's files do not show are found when the backup runs.
+Databases that a stack's files do not show are found when the backup runs.
 """
 
 from __future__ import annotations
@@ -45,7 +44,11 @@ class DatabaseFiles(NamedTuple):
 
 
 def list_database_files(stack: Stack, merged: Merged) -> Iterator[DatabaseFiles]:
-    """Yield the volumes and folders of this stack that are unsafe to copy while their services run."""
+    """Yield the volumes and folders of this stack that are unsafe to copy while their services run.
+
+    CouchDB documents such a copy as safe, since it only appends to its files. Redis and Valkey do so for their
+    snapshot, but that can be an hour old, or missing.
+    """
     for service in merged.services:
         user = describe_user(stack, service, merged)
         name = re.sub("[:@].*", "", posixpath.basename(user["image"]))

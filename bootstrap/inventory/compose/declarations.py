@@ -1,12 +1,4 @@
-"""The networks and volumes that a stack creates. Docker applies their settings only when it creates them.
-
-A declaration is an entry below `networks` or `volumes` at the top of a compose file. Services refer to its key. In the
-swarm, its name is usually `STACK_KEY`.
-
-`Merged` is the content of all compose files of a stack; `merged.declared["networks"]` has its declarations by key. A
-`Node` is a YAML value: a map with `entries`, a list with `items`, or a scalar with `text`. `text_at(*keys)` returns the
-text below these keys, or "".
-"""
+"""Reads the top-level `networks` and `volumes` of a stack. Docker applies their settings only when it creates them."""
 
 from __future__ import annotations
 

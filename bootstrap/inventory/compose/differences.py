@@ -1,12 +1,5 @@
-"""Reports a stack's files where they may not do what a user of `docker compose` expects.
-
-By default, the files are read as `docker stack deploy` reads them. `check_env_file` reports
-where Compose would differ. With `compose: true` in the inventory, the files are read as Compose reads them. They may
-then have been written for a laptop, which `check_development` warns about.
-
-`report` records a diagnostic, with its code, message and hint, at a file's position or at a YAML node. A `Merged` is a
-stack after its compose files were merged. The `template` of an env file's entry is its value with `$$` for a literal
-dollar sign, or None for a name without a value.
+"""Reports what may surprise a user of `docker compose`: env files that swarm reads differently, and settings for a
+laptop.
 """
 
 from __future__ import annotations

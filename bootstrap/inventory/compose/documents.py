@@ -1,19 +1,4 @@
-"""Splits compose files into the documents that Docker merges, and removes the services of inactive profiles.
-
-`docker stack deploy` lacks `extends`, but it merges services of the same name from several files. So for `web:
-{extends: base}`, Docker first gets a document with the settings of `base` under the name `web`, and then the file
-itself without `extends`. reading.py calls `Extensions.split` for each file, and then `apply_profiles`.
-
-A `Node` is a YAML value with its place in a file, and a root is the top node of a file. These methods are used here:
-- `get(*keys)` returns the node below these keys, or None. `entries`, `items` and `text` are the content of a map, a
-  list and a scalar, and are empty for other nodes. `written` is a scalar before its variables are replaced.
-- `changed(value)`, `with_entry(keys, node)` and `without(key)` return a copy at the same place: with another value,
-  with a node set below nested keys, or without a key.
-- `report(code, what, hint)` records a diagnostic, and raises nothing. `file.stack_state` collects them for the stack.
-
-`Aborted` ends the reading of a file after its diagnostic was recorded. `Substitution` has the stack's variables in
-`values`, and collects the names that the files need in `used`.
-"""
+"""Splits compose files into the documents that Docker merges, and removes the services of inactive profiles."""
 
 from __future__ import annotations
 
@@ -35,7 +20,10 @@ MAX_DEPTH = 20  # more levels of `extends` or `include` than this mean a loop
 
 @dataclass(frozen=True)
 class Document:
-    """A compose document. Its relative paths start at the first of `folders` that contains the file."""
+    """A compose file, or the base of a service with `extends`. `root` is its top node.
+
+    Its relative paths start at the first of `folders` that contains the file.
+    """
 
     root: Node
     folders: tuple[Path, ...]
@@ -74,6 +62,9 @@ class Extensions:
     """Resolves `extends` for one stack, and parses each file that it refers to only once.
 
     `texts` gets the text of a file each time that it is referred to. They become a part of the stack's hash.
+
+    `docker stack deploy` lacks `extends`, but merges services of the same name. So for `web: {extends: base}`, it first
+    gets a document with the settings of `base` under the name `web`, and then the file without `extends`.
     """
 
     variables: Substitution

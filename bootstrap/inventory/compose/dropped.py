@@ -1,8 +1,4 @@
-"""Finds the keys of compose files that `docker stack deploy` accepts, but silently leaves out of the service.
-
-A `Service` is merged from all compose files of its stack. `service.every(path)` returns a key's value in each file that
-has it, in the order of the files. Each value is a `Node`, whose `report` records a diagnostic at its place in the file.
-"""
+"""Finds the keys of compose files that `docker stack deploy` accepts, but silently leaves out of the service."""
 
 from __future__ import annotations
 

@@ -1,18 +1,6 @@
-"""Give each service of a stack with `compose: true` one `environment`, with the values that Compose would give it.
+"""Gives each service of a Compose project one `environment`, because Docker's client reads env files differently.
 
-Docker's client reads env files differently from Compose, so they are read here. A service's own `environment` overrides
-its env files, and a later env file overrides an earlier one. The project's variables, from the shell and `.env`, only
-fill in `${NAME}` and names without a value. reading.py calls `read_values` for the `.env`, and then
-`Environments.attach`.
-
-The imported types are:
-
-- `Document`: one compose file.
-- `Node`: a YAML value with its place in a file. `changed`, `with_entry` and `without` return changed copies, and
-  `report` records a diagnostic without raising.
-- `Substitution`: has the project's variables in `values`, and collects the names that the stack needs in `used`.
-  `derive(node, text)` returns a node with this text, which reaches Docker unchanged through a generated variable.
-- `Variables`: expands one text, and then has the names that were `used`, `unset` or `required` in it.
+The project's variables, from the shell and `.env`, only fill in `${NAME}` and names without a value.
 """
 
 from __future__ import annotations

@@ -1,18 +1,4 @@
-"""Checks in the stack files that each volume can have a home, and that databases keep their files in their volumes.
-
-A volume has one *home*: the node that has its files, and on which all its services run. The checks return nothing. They
-record an error with `refuse`, or a warning with `report`, at a `Node` of the YAML file. Both take a code, a message and
-a fix.
-
-- `written` is the inventory's model of a stack, and `stack` has its services after merging its files.
-- `list_local` returns the mounts of a service whose volumes need a home.
-- A `User` describes a service as a user of volumes: its image, its mounts, and in `settings` the variables that choose
-  a database's folder, such as PGDATA.
-- A *late fault* is an error that stops only the next deployment of its stack, and no other command.
-
-PostgreSQL's image keeps its data in /var/lib/postgresql/data up to version 17, and in
-/var/lib/postgresql/VERSION/docker from version 18. Several checks look for a volume at the path of the wrong version.
-"""
+"""Checks in a stack's files that each volume can have a home, and that databases keep their files in their volumes."""
 
 from __future__ import annotations
 
@@ -41,6 +27,7 @@ _NAME = re.compile(r"[a-zA-Z0-9_.-]+")  # what the key of a constraint can conta
 _NEW_POSTGRES = re.compile(r"(docker\.io/)?(library/)?postgres:(1[89]|[2-9]\d)\b.*")
 # Tags without a version of PostgreSQL, which mean the newest one. Tags of unsupported base systems are not included.
 _NEWEST_POSTGRES = re.compile(r"(.*/)?postgres(:(latest|alpine|alpine3\.(2[1-9]|[3-9]\d)|bookworm|trixie))?")
+# Where PostgreSQL's image keeps its data up to version 17. Later ones use /var/lib/postgresql/VERSION/docker.
 _POSTGRES_DATA = "/var/lib/postgresql/data"
 _OUTDATED_MOUNT = f"this image has version 18 or later, which refuses to start with a volume at {_POSTGRES_DATA}"
 _MOUNT_ABOVE = (

@@ -1,11 +1,6 @@
-"""Gives a fixed hostname to each service that has one replica and a home, which is the node that keeps its volumes.
+"""Gives a fixed hostname to each service that has one replica and a home.
 
-Swarm gives each task a new hostname, but programs such as RabbitMQ find their files by it. The documents get a variable
-for the hostname, so that the agent can put in the one that a service has already: see agent/stacks/hostnames.py.
-
-`list_local` returns a service's volumes that stay on their node, and `is_single` means at most one task. `roots` are
-the top YAML nodes of the compose files. `with_entry` returns a copy of a node with a value set below nested keys, and a
-node's `sent` is the text that Docker gets for it.
+Swarm gives each task a new hostname, but programs such as RabbitMQ find their files by it.
 """
 
 from __future__ import annotations
@@ -51,7 +46,10 @@ def _needs_hostname(name: str, service: Service, stack: Merged) -> bool:
 
 
 def add_hostnames(roots: Sequence[Node], hostnames: Mapping[str, Hostname]) -> list[Node]:
-    """Return the documents with the variable as the `hostname` in each definition of these services."""
+    """Return the documents with the variable as the `hostname` in each definition of these services.
+
+    Through the variable, the agent can keep the hostname that a service has already: see agent/stacks/hostnames.py.
+    """
     changed = []
     for root in roots:
         with_variables = root

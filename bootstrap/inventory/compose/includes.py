@@ -1,11 +1,4 @@
-"""Resolves `include` of a Compose project, by turning each included file into a document before the including one.
-
-Docker's client lacks `include`, but merges several documents, of which later ones override earlier ones. reading.py
-calls `Includes.split` for each compose file. A `Document` is the top node of a file, with the folders at which its
-relative paths start. A `Node` is a YAML value with its place in a file: `items`, `entries` and `text` are its content
-as a list, a map or a scalar, and are empty otherwise. `Extensions.read` parses a file. `Aborted` ends the reading after
-a diagnostic was recorded.
-"""
+"""Resolves `include`, which Docker's client lacks. Each included file becomes a document before the including one."""
 
 from __future__ import annotations
 

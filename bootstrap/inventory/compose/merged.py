@@ -1,8 +1,4 @@
-"""A stack as Docker sees it after it has merged all documents.
-
-A document is one compose file, or the base of a service with `extends`. A `path` is a chain of keys below a service,
-such as `deploy.mode`.
-"""
+"""A stack as Docker sees it after it has merged all documents."""
 
 from __future__ import annotations
 
@@ -20,7 +16,10 @@ _Item = TypeVar("_Item")
 
 @dataclass
 class Service:
-    """A service. `parts` are its definitions, in the order of the documents."""
+    """A service. `parts` are its definitions, in the order of the documents.
+
+    A `path` is a chain of keys below the service, such as `deploy.mode`.
+    """
 
     name: str
     parts: list[Node] = field(default_factory=list)

@@ -1,14 +1,6 @@
-"""Reads the order of a stack with `compose: true`, and its migrations, from `depends_on` and `pre_start`.
+"""Reads the order and the migrations of a Compose project from `depends_on` and `pre_start`.
 
-Swarm ignores both keys. So reading.py calls `take_order`, which removes them from the files, and `up` keeps the order.
-
-- A *job* is a service that another one awaits with `service_completed_successfully`. It runs once for each release
-  (deployed version) of the stack, and is not deployed as a service.
-- A *migration* is a job, or a step of `pre_start`. Its `needs` are the services that must be healthy first.
-- A *stage* is a service that is deployed only when its `needs` are healthy, because of `service_healthy`.
-
-A `Node` is a YAML value with its place in a file, and `roots` are the top nodes of the compose files. A node's `report`
-records a diagnostic; its `with_entry`, `without` and `changed` return changed copies.
+Swarm ignores both keys, so they are removed from the files, and `up` keeps the order.
 """
 
 from __future__ import annotations
@@ -46,7 +38,11 @@ class Order(NamedTuple):
 
 
 def take_order(roots: Sequence[Node], variables: Substitution) -> Order:
-    """Return the order of a release, and report mistakes in `depends_on` at their nodes."""
+    """Return the order of a release, and report mistakes in `depends_on` at their nodes.
+
+    A service that another one awaits with `service_completed_successfully` is a job: it runs once for each release, and
+    is not deployed. Jobs and steps of `pre_start` become migrations, and `service_healthy` leads to a stage.
+    """
     merged = merge(roots)
     graph = _read_graph(merged)
     services = {service.name: service for service in merged.services}

@@ -1,13 +1,6 @@
 """Checks and reads the `volumes` of a service, in the short and the long syntax.
 
-There are three steps. The rule `MOUNTS`, at the end, checks the form of the list in each file. `read_mounts` turns a
-checked item into a `Mount`. `check_mount` reports what is wrong with a mount after the files were merged.
-
-A `Node` is a YAML value with its place in a file, whose `report` and `refuse` record a diagnostic. A rule takes a node,
-and returns the node that Docker gets, or None to leave it out. `block` is the rule for a map with known keys, `either`
-chooses a rule by the value's form, `then` chains two, and `set_of` is for a list without repetitions.
-`dropped` is for a key that a service does not need, and `refused` for an error. A diagnostic's code begins with E
-for an error, and with W for a warning.
+The rule `MOUNTS` checks their form in each file, and `check_mount` their meaning after the files were merged.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
-"""Report the names that Docker's DNS resolves to services of several stacks.
+"""Reports the names that Docker's DNS resolves to services of several stacks.
 
-On a network, a service has its short name, its full name `STACK_SERVICE`, and its aliases. So if two stacks share a
-network and both have a service `db`, that name leads to both. Messages show a node's `written` text, since a variable
-can be a secret.
+If two stacks share a network and both have a service `db`, that name leads to both.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
-"""The values of compose files as a tree of `Node`s. Each node knows its place, and reports its own diagnostics.
+"""The values of compose files as a tree of `Node`s, each of which knows its place.
 
-A `Place` is (line, column). A `Loc` is a path of keys and indices, such as ("services", "web", "ports", 0). A
-diagnostic has a code (E... for an error, W... for a warning or remark), a message `what`, and a `hint` for fixing it. The
-diagnostics of all files of a stack are collected in its `StackState`.
+Checks record their diagnostics at a node and continue. The stack's `StackState` collects them.
 """
 
 from __future__ import annotations
@@ -34,7 +32,10 @@ class Aborted(Exception):  # noqa: N818 - the name says what has happened
 
 @dataclass
 class StackState:
-    """How the files of one stack are read, and what was found in them."""
+    """How the files of one stack are read, and what was found in them.
+
+    A stack with `compose: true` is a Compose project, and is read as `docker compose` reads it. Other stacks are plain.
+    """
 
     compose: bool = False  # each key must have the effect that it has in `docker compose`, or be refused
     # By (file name, place, code, message), so that each is reported once.

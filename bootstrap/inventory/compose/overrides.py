@@ -1,8 +1,6 @@
 """Applies Compose's YAML tags `!reset` and `!override`, which Docker's client lacks.
 
-Both remove the key from all earlier documents, so that nothing is merged. `!reset` also removes the tagged value
-itself. A `Document` is one compose file, and its `root` a `Node`: a YAML value with `entries` if it is a map, `items`
-if it is a list, and one of these two tags, or "", in `tag`. `without` and `with_entry` return changed copies.
+Both remove the key from all earlier documents, so that nothing is merged. `!reset` also removes the tagged value.
 """
 
 from __future__ import annotations

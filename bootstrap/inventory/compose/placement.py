@@ -1,13 +1,4 @@
-"""Compares the placement constraints of services with the machines that the inventory describes.
-
-It counts the nodes on which a service can run. It also reports constraints that name an unknown data disk.
-
-The *facts* of a machine are the values that constraints compare. A list of machines has pairs of facts and the number
-of machines that have them, such as ({"node.role": "worker", ...}, 3). `cluster.groups` are the managers and all pools.
-
-`list_local` returns the mounts of a service whose volumes stay on their node. A data disk outlives its machine, and a
-service is pinned to one by the constraint `_DISK == NAME`. `report` records a diagnostic at a value of the YAML file.
-"""
+"""Compares the placement constraints of services with the machines and data disks that the inventory describes."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Checks and reads the `ports` of a service, in the short and the long syntax.
-
-The rule `PORTS`, at the end, checks the list in each file. `read_ports` then turns a checked item into `Port` values.
-
-A `Node` is a YAML value with its place in a file: `changed` returns a copy with another value, and `report` records a
-diagnostic. A rule takes a node, and returns the node that Docker gets, or None to leave it out. It raises InvalidValue
-for a wrong one. With `compose: true`, a later step removes the ports on loopback, so their address is kept here.
-"""
+"""Checks and reads the `ports` of a service, in the short and the long syntax."""
 
 from __future__ import annotations
 

@@ -1,23 +1,8 @@
-"""Read the compose files of one stack into a `Stack`, with the texts that `docker stack deploy` gets on a manager.
+"""Reads the compose files of one stack into a `Stack`, with the texts that `docker stack deploy` gets on a manager.
 
-A *document* is one compose file, or the base of a service with `extends`; its *root* is its top YAML node. A *project*
-is a stack with `compose: true`, which is read as `docker compose` reads it. Other stacks are *plain*.
-
-`read_stack` takes these steps:
-
-1. `_Reader.read_project` adds the variables of a project's env file.
-2. `_Reader.read` parses the files, replaces variables, turns `include` and `extends` into further documents, checks
-   them against the schema, and reads the env files, configs and secrets that they name. It also translates a project's
-   keys into ones that work on a swarm: see the package `translations`.
-3. `merge` combines the documents into one view of the services, which is checked as a whole.
-4. `_with_documents` writes the documents as text, and adds what they declare to the `Stack`.
-
-The caller then calls `StackReading.diagnostics`, for the checks that need the cluster's machines. The fields of `Stack`
-are described in model/stack.py.
-
-The checks return nothing: they record diagnostics in the one `StackState`. `Aborted` means that the rest of a file
-cannot be read, and that this is recorded already. A `Node` is a YAML value: `changed` and `with_entry` return changed
-copies, and Docker gets its `sent` text in place of its value, if it has one.
+`read_stack` parses the files into documents, checks each against the schema, and translates those of a Compose project.
+It then checks the merged result, and writes the documents as text. The checks that need the cluster's machines follow
+in `StackReading.diagnostics`.
 """
 
 from __future__ import annotations

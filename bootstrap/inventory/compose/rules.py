@@ -1,11 +1,7 @@
-"""The building blocks of the schema for Compose files. Most functions here take rules, and return a new one.
+"""The building blocks of the schema for compose files. Most functions here take rules, and return a new one.
 
-A *rule* checks a YAML `Node`, and returns it in a form that every Docker version accepts, or None to leave the key out.
-It raises InvalidValue for a wrong value. For example, `block({"ports": list_of(port)})` is the rule for a map whose key
-`ports` is a list. `node.report` records an error (E...) or a warning (W...) without raising.
-
-`node.file.stack_state` is shared by the files of one stack. Its `compose` is true if the stack has `compose: true`:
-each key must then work as it does in Compose, or be refused.
+A rule checks a node, and returns it in a form that every Docker version accepts. For example, `block({"ports":
+list_of(port)})` is the rule for a map whose key `ports` is a list.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""The rules that check single values of a Compose file: text, numbers, durations, sizes and others.
-
-A rule takes the YAML `Node` of a value, and returns it in a form that every Docker version accepts. It raises
-InvalidValue for a wrong value; `expected` builds that error. `integer` and `choice` return such a rule.
-
-A node is `plain` if it has no quotes, so that Docker can read it as a number (`node.number`) or a boolean. If `sent` is
-not None, Docker gets that text in place of the value, for example `${NAME}`. `node.changed(value)` returns a copy with
-another value, which is quoted unless `plain=True` is passed.
-"""
+"""The rules for single values of a compose file, such as texts, numbers, durations and sizes."""
 
 from __future__ import annotations
 

@@ -1,17 +1,6 @@
 """The keys of a compose file, each with its rule. Start with `DOCUMENT`, at the end.
 
-A rule checks a node, and returns it in a form that every Docker accepts, or None to leave the key out; rules.py has the
-building blocks. Values that a later file can replace are checked in `checks`.
-
-- `block` is a map with known keys, `map_of` and `named` are maps with any keys, and `list_of` and `set_of` are lists.
-- `either` chooses a rule by the value's form, `then` chains two rules, and `optional` leaves out an empty value.
-- `since(N, rule)` is for a key that needs the format 3.N.
-- `dropped` leaves a key out silently, `needless` also warns, and `ignored` is an error.
-- `translated` keeps a key for the translation of a Compose project, and is `ignored` in other stacks.
-- `refused` is an error.
-
-A `Node` is a YAML value with its place in a file. `changed`, `with_entry` and `without` return changed copies, and
-`report` and `refuse` record a diagnostic.
+Values that a later file can replace are checked in checks.py.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Converts between YAML and nodes. Aliases and `<<` are expanded, because Docker's versions differ in them.
-
-The parser produces a flat list of events, such as the start of a map, a scalar, or an alias. `_Builder` walks that list
-by index. Each `Node` gets its `value` (a dict, a list, a text or None), its place in the file, the text as `written`,
-and whether it is `plain`, which means without quotes. `file.abort` records a diagnostic and raises Aborted, and
-`file.count` does so if the stack becomes too large. `write` uses a node's `sent` text if it has one.
-"""
+"""Converts between YAML and nodes. Aliases and `<<` are expanded, because Docker's versions differ in them."""
 
 from __future__ import annotations
 
@@ -48,7 +42,10 @@ def parse(file: File, text: str) -> Node:
 
 @dataclass
 class _Builder:
-    """Builds nodes from the parser's events. `targets` has the index of the anchor for the index of each alias."""
+    """Builds nodes from the parser's events. `targets` has the index of the anchor for the index of each alias.
+
+    The events are a flat list, with entries such as the start of a map, a scalar, or an alias.
+    """
 
     file: File
     events: list[Any] = field(default_factory=list)

@@ -1,7 +1,6 @@
-"""Find the variables that a deployment would lack: those without a value, and those that only an unread `.env` sets.
+"""Finds the variables that a deployment would lack: those without a value, and those that only an unread `.env` sets.
 
-Both are warnings, because another shell may deploy the stack. They are also recorded in `StackState.unset`, for which
-`up` refuses to deploy it. Only values that reach the swarm count.
+Both are only warnings, because another shell may deploy the stack. But `up` refuses to deploy it from this one.
 """
 
 from __future__ import annotations

@@ -1,12 +1,5 @@
-"""Finds services for which `start-first` does harm, because the old and the new task run at the same time.
-
-There are two kinds of harm: the new task finds no node on which its host port is free, or both tasks write to one
-volume. A service with a local volume is pinned to the one node that has the data, so both tasks certainly run on the
-same node.
-
-A `Service` is merged from all compose files: `text(path)` returns a value or "", and `get(path)` its YAML `Node`, whose
-`report` records a diagnostic. `list_local` returns the mounts whose volumes stay on their node, `count_nodes` how many
-nodes can run a service, and `find_limits` its `min` and `max` if it is autoscaled.
+"""Finds services for which `start-first` does harm: the new task finds no node on which its host port is free, or the
+old and the new task write to one volume.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Replaces the variables of compose files, as the Compose specification defines them.
-
-`Variables` expands one text. `Substitution` uses it on all values of a stack, which are YAML `Node` objects, and
-changes these in place: `written` stays as in the file, `value` becomes the expanded text, and `sent` is the text that
-Docker gets. That is either `written`, or a derived variable such as `${BOOTSTRAP_TEXT_0}`, whose value is the whole
-expanded text. `file.count` adds to the size of the stack, and raises Aborted if that becomes too large.
-"""
+"""Replaces the variables of compose files, as the Compose specification defines them."""
 
 from __future__ import annotations
 

@@ -1,12 +1,6 @@
 """Finds the services of a stack that have data, and adds the pins that keep them with it.
 
-The home of a volume is the node or data disk that has its files. A pin is a placement constraint that names a volume;
-only its home has the matching label. A `User` describes a service with data, in the same form in which the agent
-describes a running one, so that a plan can compare the two.
-
-A `Stack` has the inventory's settings for a stack. A `Merged` is the content of its compose files after merging: the
-`services`, and in `declared["volumes"]` the YAML `Node` of each volume, by key. `with_entry` and `changed` return
-changed copies of a `Node`.
+The services are described as the agent describes running ones, so that a plan can compare the two.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Reads the owners and modes of a Compose project's files and folders.
-
-In a swarm, services get copies of the files that they mount, and volumes in place of folders with data. This module
-decides which permissions these get. A file is *private* if other users may not read it, and otherwise *public*.
-"""
+"""Decides the owners and modes that the copied files and the new volumes of a Compose project get in a swarm."""
 
 from __future__ import annotations
 
@@ -29,6 +25,7 @@ class Access(NamedTuple):
 
     @property
     def is_private(self) -> bool:
+        """Whether other users may not read the file. Otherwise it is public."""
         return not self.mode & stat.S_IROTH
 
     @property

@@ -1,9 +1,4 @@
-"""Finds the mounts and networks of a Compose project that assume that all services run on one machine.
-
-The checks return nothing. They record a diagnostic at a `Node`, which is a value of the YAML file, by calling its
-`refuse` or `report` with a code, a message and a hint. A `Merged` is a stack after its files were merged: its
-`services`, and in `declared` its networks and volumes, as {"networks": {key: Node}, "volumes": {key: Node}}.
-"""
+"""Finds the mounts and networks of a Compose project that assume that all services run on one machine."""
 
 from __future__ import annotations
 

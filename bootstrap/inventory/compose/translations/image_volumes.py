@@ -1,7 +1,7 @@
 """Gives services a named volume for each anonymous one, such as a `VOLUME` of their images, which a crash would empty.
 
-Only an engine knows these paths, so a plan applies this translation later than all others, to their result. `roots` are
-the top YAML nodes of the compose files. agent/protocol/places.py explains what becomes of such an *image volume*.
+Only an engine knows these paths, so a plan applies this translation after all others. See also
+agent/protocol/places.py.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""Adapts the health checks and restart policies of a Compose project, so that swarm treats them as Compose does.
-
-`allow_slow_start` and `run_once` are translations of a Compose project, which table.py applies. Each returns the
-changed service, and adds its name to a list of the `Project` if the deployment must know of the change.
-
-A `Service` has one definition in `parts` for each compose file. `get("a.b")` returns the YAML node that applies after
-merging, or None, and `text` its text, or "". `with_value` and `without_keys` return changed copies of a service.
-`is_single` means at most one task, and `find_limits` returns None unless the service is autoscaled.
-"""
+"""Adapts the health checks and restart policies of a Compose project, so that swarm treats them as Compose does."""
 
 from __future__ import annotations
 

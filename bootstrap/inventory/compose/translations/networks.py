@@ -1,13 +1,4 @@
-"""Rewrite the ports and names of a Compose service, so that it works in a swarm as it does in Compose.
-
-table.py runs each function here that takes a service and the project. Such a function returns the changed service.
-
-A `Service` has one definition for each compose file. `get(path)` returns the YAML `Node` that applies after merging,
-`every(path)` the node of each file, and `items(path)` the items of a list in all files. `with_value` and `without_keys`
-return changed copies of a service. A node's `report` and `refuse` record a diagnostic, and raise nothing.
-
-`Project.links` is the result of `read_links`. A network's `key` is its name in the compose file.
-"""
+"""Rewrites the ports and names of a Compose project's services, so that they work in a swarm as they do in Compose."""
 
 from __future__ import annotations
 

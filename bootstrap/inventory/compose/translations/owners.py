@@ -1,12 +1,6 @@
-"""Sets the owner and mode of the volume that replaces a mounted folder, such as ./data, of a Compose project.
+"""Sets the owner and mode of the volume that replaces a mounted folder of a Compose project, such as ./data.
 
-Docker would give the new volume to root. So each deployment begins with a one-time job (a `Migration`) that runs
-`chown` in a service's container. A *writer* is a service that mounts the folder without `:ro`. The owner is the `user`
-of the first writer that has one, or else the folder's owner on this machine.
-
-table.py calls `find_writers`, `check_writers` and `list_steps`. A `Source` is a mounted path of the project, whose kind
-is DATA if it becomes a volume. An `Access` is a mode with uid and gid: it `is_private` if other users cannot read, and
-`is_open` if they can write.
+Docker would give the new volume to root, so each release begins with a job that runs `chown`.
 """
 
 from __future__ import annotations
@@ -111,7 +105,10 @@ def check_writers(writers: Mapping[str, Sequence[Writer]], dumped: Collection[st
 
 
 def list_steps(writers: Mapping[str, Sequence[Writer]]) -> Iterator[Migration]:
-    """Yield the jobs that set the owners, at most one for each service. They are the first steps of a release."""
+    """Yield the jobs that set the owners, at most one for each service. They are the first steps of a release.
+
+    The owner is the `user` of the first writer that has one, or else the folder's owner on this machine.
+    """
     folders: dict[str, list[str]] = {}  # by service: the arguments of `_SCRIPT`
     for of_folder in writers.values():
         first = next((writer for writer in of_folder if writer.user), of_folder[0])

@@ -1,10 +1,4 @@
-"""The `Project` that all translations share, and the functions with which they change a service.
-
-A translation takes a service and the project, and returns the service so that it works in a swarm as it does in
-Compose. table.py creates the project, and runs them. A `Service` has one definition in `parts` for each compose file
-that defines it, and Docker merges these in order. Each part is a `Node`: a YAML value with its place in a file, whose
-methods `with_entry` and `without` return changed copies. A `path` is a chain of keys, such as `deploy.mode`.
-"""
+"""The `Project` that all translations share, and the functions with which they change a service."""
 
 from __future__ import annotations
 

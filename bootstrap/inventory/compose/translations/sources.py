@@ -1,16 +1,4 @@
-"""Reads the files and folders of the project that services mount, and decides which of them are for data.
-
-A source is such a path. Its kind is FILES if its content is copied with each release, DATA if it becomes a volume, and
-EMPTY for an empty folder that is only read. The parameter `written` always holds the mounts of a path that lack `:ro`.
-
-table.py calls `read_sources`, and storage.py then replaces the mounts. `_Folder._read` has the rule:
-- A file, or a folder with files, is FILES. It is refused if it is large, has source code, seems to be data that the
-  service writes, or is a folder with files that Git ignores.
-- A missing or empty folder is DATA if a service may write to it. An empty one that is only read is EMPTY.
-- Nothing is copied from the home directory, or from outside the checkout and the inventory's folder.
-
-A refusal is raised as `Unreadable`, which `_Folder.read` records as a diagnostic at the mount's YAML `Node`.
-"""
+"""Reads the files and folders that a Compose project mounts, and decides which are copied and which become volumes."""
 
 from __future__ import annotations
 
@@ -75,7 +63,11 @@ class Content:
 
 @dataclass(frozen=True)
 class Source:
-    """A mounted path, whose `name` is like ./conf.d. `files` are keyed by their path below it, a single file by ""."""
+    """A mounted path, whose `name` is like ./conf.d. `files` are keyed by their path below it, a single file by "".
+
+    Its `kind` is FILES if its content is copied with each release, DATA if it becomes a volume, and EMPTY for an empty
+    folder that is only read.
+    """
 
     name: str
     kind: str
@@ -161,7 +153,10 @@ class _Folder:
         return source
 
     def _read(self, path: Path, name: str, written: Sequence[Mount]) -> Source:
-        """Return the source for an absolute path, which messages call `name`. Raises Unreadable if it cannot be used."""
+        """Return the source for an absolute path, which messages call `name`. Raises Unreadable if it cannot be used.
+
+        `written` has the path's mounts that lack `:ro`, here and in the functions below.
+        """
         if name.startswith("~"):
             return Source(name, _judge_home(path, written))
         if self.start.is_relative_to(path):

@@ -1,16 +1,6 @@
-"""Translates the mounts of a service in a Compose project into mounts that work on a swarm.
+"""Translates the mounts of a Compose project's services into mounts that work in a swarm.
 
-table.py applies the translations `mount_memory`, `drop_timezone`, `keep_private`, `mount_sources` and `name_volumes` to
-each service. Each returns the changed service, and adds the volumes, secrets and configs that it needs to the
-`Project`. For example, `./nginx.conf:/etc/nginx.conf` becomes a secret, and a folder for data becomes a named volume.
-
-A *source* is a file or folder of the project that a service mounts. An *object* is a secret or a config; `MAX_SIZES`
-has these two kinds, "configs" and "secrets", as its keys. A *reference* is the entry with which a service uses an
-object. An `Access` is a file's mode with its owner; it is *private* if other users cannot read the file.
-
-A `Node` is a YAML value with its position. `node.refuse` records an error at that position, and does not raise.
-`create_node(at, value)` turns plain data into a node. `with_value` and `without_keys` return changed copies of a
-service, and `is_single` returns whether a service has at most one task.
+For example, `./nginx.conf:/etc/nginx.conf` becomes a secret, and a folder for data becomes a named volume.
 """
 
 from __future__ import annotations

@@ -1,15 +1,7 @@
-"""Lists and applies the translations, which rewrite a Compose project so that it has the same effect in a swarm.
+"""Lists and applies the translations of a Compose project.
 
-reading.py calls `translate`, which merges the documents, passes each service through `TRANSLATIONS` in their order, and
-puts the results back into the documents.
-
-- A `Document` is one compose file, and its `root` is its top `Node`, a YAML value that is changed by copying.
-- A `Service` has one definition in `parts` for each document that defines it. A translation returns the changed
-  service, with the same number of parts in the same order.
-- The `Project` has what all translations need to know. They append to its lists, such as `closed_ports`, and add the
-  volumes, secrets and configs that they need to its `declarations`, by (section, key).
-- A source is a file or folder of the project that a service mounts. Its kind says whether it is copied with each
-  release, or becomes a volume. The writers of such a folder are the services that mount it without `:ro`.
+A translation returns the changed service with the same number of parts in the same order, and adds what it needs to the
+`Project`.
 """
 
 from __future__ import annotations
