@@ -1,5 +1,5 @@
-"""Turns the block `https` into a stack of two services. `files` has what starts them.
+"""Turns the block `https` into a stack of two services, whose scripts are in `files`.
 
-The certificate service obtains all certificates, and the proxies on the entry nodes pass it the authority's challenges.
-The agents of these nodes decide what each one gets: see `bootstrap.agent.https`.
+The certificate service obtains all certificates, and the proxies pass it the authority's challenges. The agents of the
+entry nodes configure both: see agent/https.
 """

@@ -1,9 +1,6 @@
-"""Writes the Caddyfile of the entry nodes, on which the HTTPS proxies run.
+"""Writes the Caddyfile of the proxies. deployed.py parses this text again, so it depends on the exact format.
 
-Its parts are, in this order: the user's Caddyfile with our global options added, the redirect from HTTP, a block for
-each site, and an internal site for the managers. deployed.py parses this text again, so it depends on the exact format.
-
-The agent adds the certificates and the ACME challenges: see its proxy_config.py. A backend is a service with its port.
+The agent adds the certificates and the ACME challenges: see agent/https/proxy_config.py.
 """
 
 from __future__ import annotations

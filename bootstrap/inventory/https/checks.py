@@ -1,12 +1,4 @@
-"""Checks the sites of `https` against the stacks, and reads the files that the block names.
-
-A backend is the service and port to which a site or one of its paths leads. A snippet is a part of the user's Caddyfile
-(`https.config`) that has the name of a site. The proxies are the Caddy tasks of bootstrap's own stack, STACK; they run
-on the entry nodes.
-
-A `Draft` is the parsed inventory, and `read_file` adds a file's content to its `texts`. The checks yield a `Flaw` for
-each mistake: (code, path of keys in the inventory, message, hint).
-"""
+"""Checks the sites of `https` against the stacks, and reads the files that the block names."""
 
 from __future__ import annotations
 

@@ -1,11 +1,6 @@
-"""Reconstructs the sites and settings from which the running stack `https` was written.
+"""Reconstructs the sites and settings from which stack.py and caddyfile.py wrote the running stack `https`.
 
-`--stack` needs them to keep the sites of other stacks. This is the reverse of stack.py and caddyfile.py, and reads:
-- `settings.json`: `sites` has the source of each site's certificate, in the order of the Caddyfile's blocks. `default`,
-  `issuers` and `folders` describe the certificate authorities.
-- `Caddyfile`: the user's own part, a block for each site, and last the block of MANAGERS_SITE.
-- `own.json` and `acme.pem`: the user's own certificates by site, and the root of a private authority.
-- The `Layout` from a manager: the proxies' `image` and `constraints`, and the `networks` of each service.
+`--stack` needs them to keep the sites of other stacks.
 """
 
 from __future__ import annotations
@@ -33,6 +28,8 @@ def parse_deployed(layout: Layout, texts: Mapping[str, str]) -> Https | None:
     """Return the sites and settings of a running stack. `texts` has its configs and secrets by name.
 
     None unless this version of bootstrap writes the same Caddyfile from the result.
+
+    `sites` in settings.json has the order of the Caddyfile's blocks, after which comes the block of MANAGERS_SITE.
     """
     settings = json.loads(texts["settings.json"])
     config, stop_delay, rest = split_caddyfile(texts["Caddyfile"])

@@ -1,12 +1,4 @@
-"""Warns of HTTPS sites that are valid, but lose requests during a deployment or may get no certificate.
-
-checks.py calls both checks while the inventory is validated. A `Flaw` is (code, `Loc`, message, hint), and a `Loc` is a
-path of keys in the inventory. A site's `Backend` names its service as STACK_SERVICE.
-
-A `Service` is merged from the compose files of its stack. For a dotted key, `get` returns the YAML node that applies
-or None, `text` returns its text or "", and `every` returns the nodes of all files. A node has `items` if it is a list,
-and `entries` if it is a map.
-"""
+"""Warns of HTTPS sites that are valid, but lose requests during a deployment or may get no certificate."""
 
 from __future__ import annotations
 

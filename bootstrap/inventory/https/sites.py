@@ -1,8 +1,4 @@
-"""Converts the inventory's block `https` to the model, and finds the networks on which the proxies reach the services.
-
-The `Draft` is the inventory while it is checked. Each of its `stacks` has the model in `stack`, and the merged compose
-files in `merged`: their `services`, and in `declared` their networks by key, as YAML nodes.
-"""
+"""Converts the block `https` to the model, and finds the networks on which the proxies reach the services."""
 
 from __future__ import annotations
 

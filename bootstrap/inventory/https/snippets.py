@@ -1,10 +1,6 @@
-"""Finds the snippets in the user's Caddyfile, and those that are meant for a site but reach none.
+"""Finds, checks and copies the snippets in the user's Caddyfile.
 
 A snippet is a block such as `(shop.example.com) { ... }`. A site imports the snippet that has exactly its name.
-
-`find_snippets` lists them, `check_snippets` warns of those that miss their site, and `copy_snippets` carries some of
-them from one Caddyfile to another, for `--stack`. A `Token` is a word of the Caddyfile with its `offset` in the text.
-`guess_name` returns the host in a name or URL in lowercase ASCII, or None.
 """
 
 from __future__ import annotations

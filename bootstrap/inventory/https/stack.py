@@ -1,11 +1,7 @@
-"""Generate the compose file, the configs and the secrets of the built-in stack `https`.
+"""Generates the compose file, the configs and the secrets of the built-in stack `https`.
 
-The stack has two services of Caddy: CERTS obtains all certificates, and PROXY serves the sites on each *entry node*,
-that is, on each node of the pool `https.pool`. The two services talk over the network `link`.
-
-`add_sources` collects what the stack needs from the inventory, and `build_stack` generates the stack from that. The
-agent (bootstrap's program on the nodes) deploys it. It creates the configs and secrets first, and passes their names in
-the swarm to the compose file as variables `${BOOTSTRAP_...}`.
+It has two services of Caddy, which talk over the network `link`: CERTS obtains all certificates, and PROXY serves the
+sites on each entry node.
 """
 
 from __future__ import annotations
