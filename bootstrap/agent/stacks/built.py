@@ -1,12 +1,6 @@
 """Find the images that `up` has built for a stack, and the images that nodes must keep for a rollback.
 
-`labels` is the stack's *record*: what we store about its last deployment. `record.decode(labels, record.BUILT)` returns
-{name in the compose file: built image} for its services and migrations. A migration is a job that runs during a
-deployment, and does not stay as a service.
-
-The record also has a history of *releases*, the deployed versions of the stack. Each release has its `built` images in
-the same form, and the `images` of all its services. A *copied* image was sent to the nodes without a registry, so it
-cannot be pulled again.
+A copied image was sent to the nodes without a registry, so it cannot be pulled again.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Find out why the tasks of a service fail or do not start, where the error of the task does not say it.
-
-This runs on a manager. A `Cause` is {"code", "what"}, where `what` is a sentence for the user.
-
-Each node's agent sends reports to the managers, and INBOX has the last report of each node, by node ID. A report has:
-
-    pulls           {service ID: why the engine could not pull its image}
-    endings         {task ID: {"code": "memory" or "unhealthy", "detail": the last output of its health check}}
-    engine_started  when the node's engine was started, in ISO 8601; "" if that is unknown
-"""
+"""Find out from the nodes' reports and the networks why tasks fail, where their own errors do not say it."""
 
 from __future__ import annotations
 

@@ -1,14 +1,4 @@
-"""Run `docker stack deploy` (Docker's client), and translate what it prints.
-
-`wanted` is the `Deployment` that the command line has sent to this manager. These keys of it are read here:
-
-    files    the compose files, each with its `text`
-    beside   the env files that they refer to, each with its `name` and `text`
-    env      the variables for the compose files
-    logins   the inventory's registry logins
-    values   lines `NAME=value` whose values must not appear in any output
-    partial  true if the files have only some of the stack's services, so that the others must not be pruned
-"""
+"""Run `docker stack deploy` (Docker's client), and translate what it prints."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Prepare the deployment of a stack: free the ports that move between services, and wait for networks being removed.
-
-Either would make the deployment fail for a moment. A `Port` is (published number, protocol, whether it is in the
-routing mesh), and `Claims` has the wanted ports by service name.
-"""
+"""Prepare the deployment of a stack: free the ports that move between services, and wait for networks being removed."""
 
 from __future__ import annotations
 

@@ -1,12 +1,7 @@
-"""Deploy a stack on a manager by running Docker's client, `docker stack deploy`, when the command line requests it.
+"""Deploy a stack with Docker's client. `before` is always the record of the last deployment, and `wanted` the request.
 
-A stack's *record* is the labels of a swarm config that say from which files the stack was deployed, and with which
-result. Throughout this file, `before` is the record of the last deployment, and `wanted` is the command line's request.
-A *release* is one version of a stack's files and images; the record also has the history of the releases.
-
-The record is written twice: as unfinished before the first service changes, and as complete afterwards. So a later
-plan can see that a deployment was interrupted. The stack's variables are stored too (values.py), so that any manager
-can remove their values from error messages.
+The record is written twice: as unfinished before the first service changes, and as complete afterwards. So a later plan
+can see that a deployment was interrupted.
 """
 
 from __future__ import annotations

@@ -1,14 +1,4 @@
-"""Build the record of a stack at the start and at the end of a deployment. deploy.py writes it to the swarm.
-
-A stack's *record* is a dict of labels that say from which files it was deployed, and with which result. A later plan
-compares it with the files and the services. `record.decode` parses a label that holds JSON.
-
-- `before` is the record of the last deployment, and `wanted` is the deployment that the command line requests.
-- `former` has, by service, the `replicas` in the files from which its running version was deployed.
-
-The label REPLICAS is {service: [replicas in the deployed files, replicas in the files before]}. The second number
-applies if swarm rolls the service back. Until the deployment is complete, both numbers come from `former`.
-"""
+"""Build the record of a stack at the start and at the end of a deployment."""
 
 from __future__ import annotations
 
@@ -27,6 +17,8 @@ def build_begun_record(before: Record, wanted: Deployment, former: dict[str, int
     """Return the record of an unfinished deployment, which applies while `docker stack deploy` runs.
 
     It keeps the registries of the last deployment, because the leader must still renew their logins if this one fails.
+
+    `before` is the last deployment's record, and `former` the result of `scaling.find_former_replicas`.
     """
     return {
         record.HASH: "",  # the hash of the files; it is empty until the deployment is complete

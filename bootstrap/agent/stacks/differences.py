@@ -1,12 +1,7 @@
 """Compare two specs of a service, and name the differences with the keys of a compose file.
 
-A `Spec` is a service's spec from the Engine API. The engine fills in defaults, so both sides get them here.
-
-Plans end up in the logs of CI, so most values must not leave the node. The settings from `_read_shown` are reported
-with their values, and the settings from `_read_hidden` only by name:
-
-    {"name": "replicas", "change": "changed", "old": 2, "new": 3}
-    {"name": "environment TOKEN", "change": "added", "old": None, "new": None}
+The engine fills in defaults, so both sides get them here. Plans end up in the logs of CI, so most settings are reported
+without their values.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Stop the former services of a volume before a new service mounts it. Two database servers would destroy its files.
-
-A deployment or a rollback calls `free_volumes` before it writes its services, for example after a service was renamed.
-`list_written(template)` returns the volumes and folders that a task can change.
-"""
+"""Stop the former services of a volume before a new service mounts it. Two database servers would destroy its files."""
 
 from __future__ import annotations
 

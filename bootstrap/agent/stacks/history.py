@@ -1,10 +1,6 @@
 """The releases that a stack remembers, so that `bootstrap rollback` can return to one.
 
-A *release* is one version of a stack's files and built images. The *record* of a stack is what bootstrap stores about
-its deployment, in the labels of a swarm config. One of these labels holds the `History` of releases, as JSON.
-
-The *snapshot* of a release has the record and the specs of the services. It is stored in a swarm config named
-`bootstrap.release.DIGEST`, or if it is too large, in the parts `bootstrap.release.DIGEST-0`, `-1` and so on.
+One label of the stack's record holds the `History` as JSON. Each `Snapshot` has its own swarm configs.
 """
 
 from __future__ import annotations
@@ -123,6 +119,9 @@ def save_snapshot(engine: Engine, stack: str, snapshot: Snapshot) -> str:
     """Store the snapshot, and return its name.
 
     It is compressed, because a config has at most 1 MB, and services often share their variables.
+
+    The config is named `bootstrap.release.DIGEST`. A larger snapshot has parts, whose names end with `-0`, `-1` and so
+    on.
     """
     text = json.dumps({"stack": stack, "record": snapshot.record, "specs": snapshot.specs}, sort_keys=True).encode()
     name = f"{_LABEL}.{digest(text)[:32]}"

@@ -1,15 +1,7 @@
 """Keep the hostname of a service with one replica and a volume, because programs like RabbitMQ find files by it.
 
-Docker would give each new container another hostname. So the compose files of a deployment have a variable for each
-such hostname, and deploy.py fills it with `choose_hostnames` and `with_variables`. The values are saved in the stack's
-record (labels that describe its last deployment), so that they survive a rollback and the removal of a service.
-
-`wanted` is the deployment that the command line requests. These keys are used here:
-
-- `hostnames`: by service, the name of the `variable` and a `default` hostname.
-- `written`: by service, the volumes to which it will write.
-- `former`: by volume, the services that use it now and will lose it.
-- `removed`: the stacks that the same plan removes.
+The compose files have a variable for each such hostname. The values are saved in the stack's record, so that they
+survive a rollback and the removal of a service.
 """
 
 from __future__ import annotations

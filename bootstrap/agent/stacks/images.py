@@ -1,15 +1,4 @@
-"""Look for the images of a stack in their registries, and on this node. Previews of deployments and rollbacks use this.
-
-The engine asks the registry for us, and each lookup has one of four results:
-
-    a digest  the registry has the image, such as "sha256:..."
-    MISSING   the registry has answered that it has no such image
-    REFUSED   the registry has refused the login
-    UNKNOWN   there is no reliable answer, so the caller must conclude nothing
-
-A *login header* is the value of X-Registry-Auth, or "" for no login. Of the request `wanted`, only `logins` is read:
-the inventory's logins by registry. One without a `password` stands for this machine's identity at the cloud.
-"""
+"""Look for the images of a stack in their registries and on this node, for previews of deployments and rollbacks."""
 
 from __future__ import annotations
 
@@ -27,6 +16,8 @@ from bootstrap.agent.protocol.requests import Deployment
 
 from . import registries
 
+# The results of a lookup without a digest: the registry has no such image, it has refused the login, or there is no
+# reliable answer, so that the caller must conclude nothing.
 MISSING = "missing"
 REFUSED = "refused"
 UNKNOWN = ""
@@ -38,8 +29,9 @@ _ASKS_BEYOND_MIRRORS = 25  # the first version of the engine that asks Docker Hu
 def look_up_all(context: Context, logins: Mapping[str, str], wanted: Deployment) -> dict[str, str]:
     """Return by image its present digest, MISSING, REFUSED or UNKNOWN.
 
-    `logins` has the images to look up, each with its login header. The lookups run in threads that share the engine, so
-    its deadline is shortened for all of them, and restored afterwards.
+    `logins` has the images to look up, each with its header X-Registry-Auth or "". Of `wanted`, only the logins are
+    read. The lookups run in threads that share the engine, so its deadline is shortened for all of them, and restored
+    afterwards.
     """
     usual = context.engine.deadline
     context.engine.deadline = _REGISTRY_TIMEOUT

@@ -1,11 +1,4 @@
-"""Report the progress of a replicated-job or global-job service. Each update of such a service starts a new *run*.
-
-A *place* is a replica, or a node for a global job. A `history` has the tasks (attempts) of one place, oldest first.
-
-A task is *active* while swarm wants it to run or to complete. `has_outlived` says whether a task has run for clearly
-longer than some seconds, and `measure_life` how long one has lasted. `explain_failure` returns the cause that a failed
-task's node has reported, or None.
-"""
+"""Report the progress of a replicated-job or global-job service. Each update of such a service starts a new run."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""Remove the job of `bootstrap run` if its command line has ended without doing so.
+"""Remove the job of `bootstrap run` if its command line has stopped renewing the job's lease.
 
-The job has a lease, which the command line keeps renewing. Its end is the label of a config, because an update of the job
-itself could start its command again.
+The lease's end is the label of a config, because an update of the job itself could start its command again.
 """
 
 from __future__ import annotations

@@ -1,22 +1,7 @@
 """Renew the registry logins of services whose tasks cannot pull their image, and choose logins for service updates.
 
-The leader calls `renew_logins` regularly. Deployments use `replace_logins`, and restarts and rollbacks `choose_login`.
-
-A login appears in three forms:
-
-- The header `X-Registry-Auth`, which the engine takes with a *write* (an update of a service). `find_login` and
-  `choose_login` return this form. If it is "", the service keeps its login.
-- An entry of the inventory, with its password and `fingerprint`. `choose_login` and `drop_refused` take these by
-  registry.
-- A fingerprint in the stack's *record*, the labels that describe its last deployment. It is needed because swarm never
-  reveals the login of a service. The fingerprint OWN stands for the machine's identity at the cloud.
-
-`writes.rewrite` updates a service, but keeps the version to which it rolls back. It writes twice: the first write adds
-a label (a *transition*) of the kind DONE, and the second removes it. The agent's other changes of a service, such as a
-rescheduling, have such a label too, and `as_deployed` returns the service without them.
-
-`rehearse` and `ask_login` run Docker's client without changing the swarm, to see which specs and logins it would send.
-The long-running (*resident*) agent needs neither these nor `look_up_all`, so they are imported where they are used.
+A chosen login is a value of the header `X-Registry-Auth`; with "", the service keeps its login. Swarm never reveals the
+login of a service, so the stack's record has a fingerprint of it.
 """
 
 from __future__ import annotations

@@ -1,15 +1,4 @@
-"""Record which migrations of a stack have completed. The command line calls `advance` before and after each migration.
-
-A *release* is one version of the stack's files and images. A *migration* must succeed before a release is deployed. It
-runs as a *job*: a temporary service. All migration jobs of a stack have the same name, so swarm refuses a second job
-while the first exists.
-
-The stack's *record* is a dict of labels that bootstrap stores about it. Two of them track migrations, for at most two
-releases:
-
-- MIGRATED names the release whose migrations have all completed, and whose deployment has begun.
-- MIGRATING is JSON: {release: [names of its completed migrations]}.
-"""
+"""Record which migrations of a stack have completed. The command line calls `advance` before and after each one."""
 
 from __future__ import annotations
 
@@ -32,7 +21,10 @@ _MIGRATION = "bootstrap.job.migration"
 
 
 def name_job(stack: str) -> str:
-    """Return the name of the service that runs a stack's migrations."""
+    """Return the name of the service that runs a stack's migrations.
+
+    All of them have this name, so swarm refuses a second job while the first exists.
+    """
     return f"{COMMAND_PREFIX}{digest(stack.encode())[:16]}"
 
 

@@ -1,8 +1,4 @@
-"""Find the mounts of a task that have data. A `mount` is an entry of `Mounts` in the Engine API's task template.
-
-`keeps_data`, `writes_data` and `is_on_node` tell whether a task depends on files of its present node. `list_data` and
-`list_written` name all its volumes and folders with data, including those on a file server.
-"""
+"""Find the mounts with data in a task's template, and whether the task depends on the files of its node."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Move the files of an anonymous volume into a named one, while its container runs.
 
-The folder is renamed, not copied. The container's mount follows it, so no write is lost before the next task starts.
+The folder is renamed, not copied. The container's mount follows it, so no write is lost.
 """
 
 from __future__ import annotations

@@ -1,17 +1,7 @@
-"""The configs and secrets that a stack reads from files. They are created through the Engine API.
+"""Create and delete a stack's objects: the configs and secrets that it reads from files.
 
-Swarm cannot change their content. So new content gets a new name, the services are updated to it, and the old object is
-removed once no service can be rolled back to it.
-
-An *object* is a config or a secret. A wanted object is a map from the command line with these keys:
-
-    kind      "configs" or "secrets"
-    key       its key in the compose file
-    variable  the variable that the compose file has in place of its name
-    name      the name that the user has fixed, or None
-    labels    its labels
-    template  its template driver, or None
-    data      its content in base64
+Swarm cannot change their content. So new content gets a new name, and the old object is removed once no service can be
+rolled back to it.
 """
 
 from __future__ import annotations
@@ -42,6 +32,9 @@ def create_missing(engine: Engine, stack: str, wanted: list[dict[str, Any]]) -> 
 
     A name that is not fixed is `STACK_KEY`, or `STACK_KEY-2` and so on if that has other content. Raises AgentError if
     a fixed name has other content.
+
+    Each of `wanted` has its `kind`, its `key` in the compose file, the `variable` that stands for its name there, a
+    fixed `name` or None, its `labels`, its `template` driver or None, and its `data` in base64.
     """
     present = _list_present(engine, wanted)
     names = {}

@@ -1,7 +1,7 @@
 """Make a change of a service's ports reach all of its tasks.
 
-Swarm keeps a task that differs from its service only in the placement, and then does not compare their ports (swarmkit's
-`IsTaskDirty`). Pins and rescheduling leave such tasks behind. Without a forced update, they would keep a removed port open.
+Swarm keeps a task that differs from its service only in the placement, and then does not compare their ports
+(swarmkit's `IsTaskDirty`). Pins and rescheduling leave such tasks, which would keep a removed port open.
 """
 
 from __future__ import annotations

@@ -1,14 +1,6 @@
-"""Predict what a deployment of a stack would change, and what swarm would refuse. Nothing is written or stored.
+"""Predict what a deployment of a stack would change, and what swarm would refuse. Nothing is written.
 
-`rehearse` runs Docker's client against a fake engine to get the new service specs, which are compared with the present
-ones. Both are compared without their *pins*, the constraints with which bootstrap keeps a service on the machine that
-has its volumes. These names recur:
-
-- `wanted`: the requested deployment, with the compose files, their variables and the registry logins. The files
-  name the digest of each service that keeps its tag.
-- `before`: the stack's record, a dict of labels that describe its last deployment.
-- `old` and `new`: the present and the rehearsed services, by name.
-- `resolves`: whether the deployment looks up the digests of unchanged tags again.
+The specs from a rehearsal (`new`) are compared with the present ones (`old`), both without their pins.
 """
 
 from __future__ import annotations
@@ -124,7 +116,7 @@ def list_constraints(engine: Engine, spec: Spec) -> list[str]:
 def _compare_services(
     old: Mapping[str, Spec], new: Mapping[str, Spec], *, resolves: bool
 ) -> Iterator[ServiceDifference]:
-    """Return the differences between the old and the new specs."""
+    """Return the differences between the specs. With `resolves`, the deployment looks up unchanged tags again."""
     before = dict(old)
     after = dict(new)
     for name in old.keys() & new.keys():

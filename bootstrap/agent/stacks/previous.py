@@ -1,20 +1,8 @@
-"""Store the previous version of a service, which swarm would forget when the agent writes to that service.
+"""Store the previous version of a service in a swarm config, because swarm forgets it when the agent writes the
+service.
 
-Swarm keeps only the spec before the last write, and `docker service rollback` returns to that spec. So before the agent
-scales or reschedules a service, `store` copies the previous spec into a swarm config. A label would not do: the spec
-has the service's variables, and labels are copied to each task, and read by monitoring.
-
-The agent's write then gives the service a label with a JSON document, the `Transition`, which only refers to the
-config:
-
-    transition.kept[PREVIOUS] == {"key": "3fa9...", "registry": "ghcr.io"}  # a Reference
-
-Callers pass each Service through `transitions.as_deployed` or `with_kept` first, which hide the agent's own writes. The
-previous version is then either in `service.previous_spec`, or in the config to which `service.stored_previous` refers.
-
-The config also serves to detect rollbacks. The agent numbers its writes to a service (*steps*). Each Transition has the
-number of the write that has set it, and `record_step` stores the number of the last successful write in the config. If
-the service's Transition has a lower number than the config, the service was rolled back.
+A label would not do: the spec has the service's variables, and labels are copied to each task and read by monitoring.
+Pass each service through `transitions.as_deployed` or `with_kept` first.
 """
 
 from __future__ import annotations

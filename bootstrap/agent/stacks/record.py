@@ -1,11 +1,6 @@
-"""Read and write the *record* of a stack that bootstrap has deployed: the labels of one swarm config for each stack.
+"""Read and write the record of a stack. The constants below are the names of its labels.
 
-The record has a hash of the files from which the stack was deployed, and a fingerprint of its services right
-afterwards. So a plan can tell whether the files or the services have changed since. The constants below are the names
-of its labels.
-
-The leader's agent changes services temporarily, for example to reschedule their tasks. `as_deployed` returns a service
-without such changes, so that they do not count as a difference.
+With its hashes, a plan can tell whether the files or the services have changed since the deployment.
 """
 
 from __future__ import annotations

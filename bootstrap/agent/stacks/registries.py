@@ -1,7 +1,5 @@
-"""Logins to image registries.
-
-Swarm keeps a login in the spec of each service and sends it to every node that runs a task of it. So machines that join
-later can pull too, as long as the login is valid.
+"""Logins to image registries. Swarm stores one with each service, so nodes that join later can
+pull while it is valid.
 """
 
 from __future__ import annotations

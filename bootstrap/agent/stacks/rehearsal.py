@@ -1,7 +1,6 @@
 """Find out what Docker's client would create for a stack, without creating it.
 
-The client has no dry run. So it deploys to a socket of this process, which answers like the engine of an empty swarm and
-passes nothing on. The client of this manager then merges and converts the files exactly as in a deployment.
+The client has no dry run. So it deploys to a socket of this process, which answers like the engine of an empty swarm.
 """
 
 from __future__ import annotations

@@ -1,23 +1,7 @@
 """Keep the history of a stack's releases, so that `bootstrap rollback` knows to which one it can return.
 
-A *release* is one version of a stack's files and images; its `origin` says who deployed which commit. The
-`History` has these releases:
-
-    latest     the last one that was begun; `is_withdrawn` is set once `rollback` has undone it
-    present    the last one that was written to the services
-    succeeded  those that were seen working, newest first
-    target     the one to which a rollback returns: the newest that has succeeded, except for the latest
-
-The history is one label of the stack's *record*, a swarm config whose labels describe the last deployment.
-`with_history(labels, history)` returns such labels with that history; only `record.write` stores them.
-
 A deployment calls `begin_release`, `note_deploying` and `with_snapshot`, in this order. `up` calls `record_results`
-once it has seen the result. A release has one of these states:
-
-    DEPLOYED   no command has seen its result yet
-    SUCCEEDED  its services were seen working, so a rollback can return to it
-    FAILED     `up` has seen it fail
-    RESTORING  a rollback to it has begun; RESTORED once that has ended
+once it has seen the result.
 """
 
 from __future__ import annotations

@@ -1,15 +1,4 @@
-"""Describe the stacks of the swarm for `status` and `plan`. This runs on a manager.
-
-Each stack that bootstrap has deployed has a *record*: the labels of a swarm config, which say from which files the
-stack was deployed. The constants of `records` are the names of these labels. The stack is *live* if its services still
-match the record, apart from their replicas. A service is *undone* if its last update was rolled back, by swarm or with
-`docker service rollback`.
-
-The record includes the `History` of the stack's releases. A release is one version of its files and images:
-
-- `latest` is the last release that was begun, and `present` the last one that was written to the services.
-- `target` is the release to which `bootstrap rollback` returns. `is_withdrawn` is true after such a rollback.
-"""
+"""Describe the stacks of the swarm for `status` and `plan`. This runs on a manager."""
 
 from __future__ import annotations
 

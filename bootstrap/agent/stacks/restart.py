@@ -1,19 +1,9 @@
 """Restart all tasks of a service without changing the version to which `docker service rollback` returns.
 
-Swarm remembers only the spec before the last write, so a plain forced update would lose that *rollback target*. The
-agent therefore saves the target in a swarm config (`writes.keep`), and refers to that config in a label of the service.
-The label is a `Transition`, as for bootstrap's other temporary changes to a service; with the kind DONE, it changes
-nothing else. bootstrap finds the target through the label in the present or the previous spec.
-
-A restart has four steps:
-
-1. The command line calls `begin_restart`, which adds the label (`writes.write_step`).
-2. `begin_restart` forces the update, with a spec that lacks the label (`as_deployed`). The label is now in swarm's
-   previous spec.
-3. The command line waits for the new tasks. A write during the update would stop a task whose successor has not
-   started.
-4. The command line calls `end_restart`, which adds the label to the restarted spec and removes it again
-   (`writes.rewrite`). Swarm's previous spec is then the restarted one, with the label.
+1. `begin_restart` stores that version, and adds a transition's label that refers to it.
+2. It forces the update with a spec that lacks the label, which is then in swarm's previous spec.
+3. The command line waits for the new tasks. A write would now stop a task whose successor has not started.
+4. `end_restart` adds the label and removes it again, so that the previous spec is the restarted one with the label.
 """
 
 from __future__ import annotations

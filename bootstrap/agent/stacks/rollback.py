@@ -1,31 +1,12 @@
-"""Roll a stack back to an earlier release, for `bootstrap rollback`. A *release* is one deployment of the stack.
+"""Roll a stack back to an earlier release, for `bootstrap rollback`.
 
-This code runs on a manager. The command line calls `begin_rollback`, waits for the tasks, and then calls
-`end_rollback`. Both can be repeated.
-
-Between the two calls, swarm's own previous spec of each service is the version that is being rolled back, and an
-automatic rollback would return to it. So `begin_rollback` makes a failed update pause instead. `end_rollback` restores
-the settings for updates, and overwrites that previous spec.
-
-Both functions read a `Rollback`, which has:
-
-- `withdrawn`, the release that is rolled back, and `target`, the earlier release to which the stack returns;
-- `snapshot`: the `specs` by service and the `record` that were saved when the target was deployed;
-- `specs`: the snapshot's specs, adapted to the present replicas and hostnames;
-- `services`: the stack's present services, by name;
-- `labels`: the stack's present *record*, the labels of a swarm config in which bootstrap describes the deployment.
-
-The record includes the `History` of releases, a HASH of the stack's files, and a fingerprint of the resulting services
-(PRINT). These show how far a rollback has got:
+The command line calls `begin_rollback`, waits for the tasks, and then calls `end_rollback`. Both can be repeated. The
+stack's record shows the progress:
 
     HASH   PRINT  state of the target  meaning
     empty  empty  RESTORING            `begin_rollback` is changing the services
     set    empty  RESTORING            all services are written, and their tasks are being replaced
     set    set    RESTORED             `end_rollback` has completed
-
-The agent on the swarm's leader changes services temporarily to reschedule their tasks. `await_transitions` waits up to
-a minute for such changes to end, and `as_deployed` returns a service without them. `retry_write` calls a function with
-the freshly read service until that function returns True.
 """
 
 from __future__ import annotations
@@ -188,6 +169,8 @@ def _with_pause(spec: Spec) -> Spec:
     """Return the spec with settings under which a failed update pauses, and is not rolled back.
 
     The update follows `rollback_config` if there is one. A service that starts new tasks first does so here too.
+
+    Until `end_rollback`, swarm's previous spec is the withdrawn version, to which an automatic rollback would return.
     """
     config = spec.get("RollbackConfig") or spec.get("UpdateConfig")
     if not config:

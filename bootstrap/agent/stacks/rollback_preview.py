@@ -1,10 +1,4 @@
-"""Say what a rollback of a stack would change, and refuse what swarm would refuse halfway. Nothing is written.
-
-A rollback returns from the `withdrawn` release, a deployed version of the stack, to the `target`. `read_rollback` has
-both, with the present `services` and their `specs` afterwards. Here, `old` and `new` are these specs by service,
-without the *pins*: the constraints that keep a service on the machine with its volumes. A *copied* image was sent to
-the nodes without a registry. RollbackPreview in protocol/answers.py describes each key of the result.
-"""
+"""Say what a rollback of a stack would change, and refuse what swarm would refuse halfway. Nothing is written."""
 
 from __future__ import annotations
 

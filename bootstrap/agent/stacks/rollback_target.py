@@ -1,9 +1,4 @@
-"""Find the release to which `bootstrap rollback` returns a stack, and check that it can still run. This only reads.
-
-A *release* is one version of a stack's files and images. The stack's `History` lists its releases. A release's
-`Snapshot` has the services' `specs` right after its deployment, and the `record` that was stored about that deployment.
-rollback.py, which writes the specs, and rollback_preview.py both begin with `read_rollback`.
-"""
+"""Find the release to which `bootstrap rollback` returns a stack, and check that it can still run. This only reads."""
 
 from __future__ import annotations
 

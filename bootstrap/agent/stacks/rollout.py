@@ -1,11 +1,8 @@
-"""Describe how far swarm has got in replacing the tasks of a service, for the summary of its stack.
+"""Describe how far swarm has got in replacing the old tasks of a service with new ones, which have its present
+settings.
 
-Swarm's own state of the update is not enough. It is empty for a moment after each change, and `completed` also if
-failed tasks were tolerated and the old ones still run.
-
-A task is *new* if it has the service's present settings (`has_settings`), and *old* otherwise. It is *wanted* unless
-swarm is stopping it. `group_by_place` returns the tasks of each replica, oldest first; in a global service, of each
-node. Time stamps are compared as text, and `[:19]` cuts them to whole seconds.
+Swarm's own state of the update is empty for a moment after each change, and `completed` also if failures were tolerated
+and old tasks still run.
 """
 
 from __future__ import annotations

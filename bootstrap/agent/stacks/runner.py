@@ -1,8 +1,4 @@
-"""Create, check and remove the jobs of backups, of migrations and of `bootstrap run`.
-
-A job is a service with one replica that is never restarted. The mode `replicated-job` would run it several times once a
-manager has become the leader for the second time (moby/moby#53632).
-"""
+"""Create, check and remove the jobs of backups, of migrations and of `bootstrap run`."""
 
 from __future__ import annotations
 
@@ -50,6 +46,9 @@ def create_job(
 
     `login` is the header with the job's registry login, or "". The engine must be able to read back what `log_driver`
     writes.
+
+    The job has one replica that is never restarted. The mode `replicated-job` would run it several times once a manager
+    has become the leader for the second time (moby/moby#53632).
     """
     task = {
         **template,

@@ -1,10 +1,6 @@
 """Choose the replicas for a deployment, so that it does not undo scaling by a person or by the autoscaler.
 
-For example, if the files still say 2 and a person has scaled the service to 5, it keeps 5. If the files change to 3, it
-gets 3.
-
-`before` is the stack's record: labels that say from which files it was last deployed, and with which result. `wanted`
-is the deployment that the command line requests.
+A service that was scaled to 5 keeps 5 until the number in its files changes.
 """
 
 from __future__ import annotations

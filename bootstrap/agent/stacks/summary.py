@@ -1,14 +1,6 @@
-"""Summarise a service and its tasks for `status` and the dashboard. This runs on a manager.
+"""Summarise a service and its tasks for `status` and the dashboard.
 
-Only the fields that are named here leave the node. Variables, commands, labels and secrets of services are not among
-them.
-
-- A *place* is what a task shares with the tasks that replace it: a replica's slot, or a node for a global service. A
-  `history` has the tasks of one place, oldest first.
-- A task is *alive* if it has not ended and its node is not down.
-- A *resting* task has completed, and its successor waits for a long restart delay, as for a task that runs daily.
-- A service is *late* if it runs fewer tasks than it should, or if its update is paused.
-- `has_settings(task, service)` is true if the task is of the service's present version.
+Only the fields that are named here leave the manager, so no variables, commands, labels or secrets do.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Decide whether tasks have run for long enough to show that they do not fail at their start.
-
-The engine's time stamps are compared as text. `changed` is the time of the last change of a task or a service, by the
-leader's clock.
-"""
+"""Decide whether tasks have run for long enough to show that they do not fail at their start."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Select the failed task that explains why a service does not run, and describe its error.
-
-A *place* is a replica slot, or a node for a global service. `group_by_place` returns the `history` of each place: its
-tasks, oldest first. A task has a `state`, the time at which it `reached` it, and the `desired` state that swarm wants.
-It `is_wanted` if it should run, now or after a delay.
-
-`explain_failure` and `was_unhealthy` read what the task's node has reported. A `Cause` is `{"code", "what"}`.
-"""
+"""Select the failed task that explains why a service does not run, and describe its error."""
 
 from __future__ import annotations
 

@@ -1,13 +1,4 @@
-"""Read a service's tasks as the history of each replica: which ones run, have completed, or wait for their restart.
-
-A *place* is what a task shares with the tasks that replace it: its slot, or its node in a global service. A `history`
-has the tasks of one place, oldest first. These attributes of a `Task` are read here:
-
-- `state`, and the `desired` state that swarm wants it to reach. It `is_wanted` if it should run, now or after a delay.
-- `is_unplaced`: the scheduler has found no node for it.
-- Three times in RFC 3339: `created`, `changed` (its last update, by the leader's clock), and `reached` (when it reached
-  its state, by its node's clock).
-"""
+"""Read a service's tasks as the history of each replica: which ones run, have completed, or wait for their restart."""
 
 from __future__ import annotations
 
@@ -49,7 +40,10 @@ def find_last_change(tasks: list[Task]) -> str | None:
 
 
 def group_by_place(tasks: list[Task]) -> list[list[Task]]:
-    """Return the history of each place: a list of its tasks, oldest first."""
+    """Return the history of each place: a list of its tasks, oldest first.
+
+    A place is what a task shares with the tasks that replace it: its slot, or its node in a global service.
+    """
     places: dict[int | str, list[Task]] = {}
     for task in oldest_first(tasks):
         places.setdefault(task.place, []).append(task)

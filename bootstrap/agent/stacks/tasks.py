@@ -1,12 +1,4 @@
-"""Find the *late* services for a manager's report: those with too few running tasks, or with a paused update.
-
-A *place* is a replica, or a node for a global service; a `history` has the tasks of one place, oldest first. A task has
-a `state`, and the `desired` one that swarm wants it to reach. It `is_wanted` if it should run, now or after a delay.
-A *resting* task has completed, and its successor waits for a long restart delay, as in a service that runs daily.
-
-`mark_failures` gives the state `failed` to tasks that exited with 0 but should have kept running, such as a server that
-its health check has stopped. `find_lasting` drops the failures that the service has not caused, as when a node dies.
-"""
+"""Find the late services for a manager's report, and say why they are late."""
 
 from __future__ import annotations
 

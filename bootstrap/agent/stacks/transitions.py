@@ -1,23 +1,13 @@
-"""Describe a temporary change of a service in a label, and compute the service as it would be without that change.
+"""Describe a transition in a service's label, and compute the service as it would be without it. Nothing here writes.
 
-Swarm has no call that reschedules a task. So the agent on the swarm's leader changes the service's constraints or
-replicas, and later undoes the change. This is a *transition*, and each of its writes is a *step*:
+Swarm has no call that reschedules a task, so the leader changes the service's constraints or replicas in four writes:
 
-1. The first step only sets the label, a Transition as JSON.
-2. The second step applies the changes (`applied`). The label, which is set in the same write, says how to undo them.
+1. The first step only sets the label.
+2. The second step applies the changes. Its label says how to undo them.
 3. A step of the kind DONE undoes the changes.
-4. The last write removes the label. Swarm's `PreviousSpec` then has the label, until the next change.
-
-The agent's other writes to a service, such as scaling, use only the last two steps (writes.py). So a service's `spec`
-has the label during a transition, and its `previous_spec` has the label of the step before.
-
-Each write makes swarm forget the service's *previous version*, which is the user's deployment before the present one,
-and the state of its last update. So the label keeps these (`kept`). `docker service rollback` only returns to the last
-spec with the label. The leader notices that, and continues to the real previous version with a step of the kind BACK.
+4. The last write removes the label, which then stays in `PreviousSpec` until the next change.
 
 Other programs can write the service at any time. The functions `is_...` detect that by comparing the two specs.
-`with_transition` and `without_transition` convert a spec, and `as_deployed` converts a whole service. Nothing here
-writes to the swarm.
 """
 
 from __future__ import annotations
@@ -47,7 +37,11 @@ _UNSET = "unset"  # the `order` of a service without an `UpdateConfig`
 
 
 class Transition(NamedTuple):
-    """The state of a temporary change of a service by the agent, as the service's label stores it in JSON."""
+    """The state of a temporary change of a service by the agent, as the service's label stores it in JSON.
+
+    Each write makes swarm forget the service's previous version, which is the user's deployment before the present one,
+    and the state of its last update. So the label keeps these.
+    """
 
     kind: str
     kept: dict[str, Any]  # what the service had before the transition, by PREVIOUS, UPDATE, CHANGED and SCALED

@@ -1,14 +1,7 @@
-"""Store the values of a stack's variables in swarm configs, so that any manager can redact them in error messages.
+"""Store a stack's variables in swarm configs, as JSON lists of `NAME=value`, so that any manager can redact them.
 
-This exposes nothing new: the specs of the services contain the same values, and have the same readers. But a spec does
-not show where a value begins and ends.
-
-A config has a JSON list of *lines* `NAME=value`, and the label VALUES with the name of its stack. A deployment calls
-`store_missing` before it changes the services, and `prune` afterwards.
-
-If a stack's variables were never stored, any word of a command and any path can contain a secret. Each of these is then
-stored whole, as a line without a name, `=text`, which is called *unexplained*. The label HAS_VALUES in the stack's
-record, which describes its last deployment, says that the variables were stored.
+This exposes nothing new: the services' specs have the same values and readers, but do not show where a value begins and
+ends.
 """
 
 from __future__ import annotations
@@ -37,7 +30,10 @@ def store_missing(engine: Engine, stack: str, lines: Sequence[str]) -> None:
 
 
 def store_unexplained(engine: Engine, stack: str) -> None:
-    """Store the commands and paths of a stack whose variables are unknown, so that they are redacted as a whole."""
+    """Store the commands and paths of a stack whose variables are unknown, so that they are redacted as a whole.
+
+    Any of them can contain a secret. Each becomes an unexplained line, which has no name: `=text`.
+    """
     store_missing(engine, stack, sorted(_list_unexplained(_list_specs(engine, stack))))
 
 

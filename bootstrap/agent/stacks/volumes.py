@@ -1,12 +1,4 @@
-"""Find the data that services have on the disks of nodes, and volumes that differ from their declaration.
-
-The command line needs the former to keep services on the node with their data, and to refuse steps that would lose it.
-
-- The *source* of a mount is the volume's name or the folder's path on the node. Its *kind* says where the files are:
-  LOCAL or DEVICE for a volume on the node, FOLDER for a writable bind mount, and REMOTE if all nodes share them.
-- A `User` describes the mounts of one service, and a `Use` says that a service has mounted a source on one node.
-- A *pin* is a placement constraint that bootstrap adds to keep a service on the machine with a volume.
-"""
+"""Find the data that services have on the disks of nodes, and volumes that differ from their declaration."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
 """Find the settings that `bootstrap rollback` has withdrawn, and that a deployment would release again.
 
-It is unknown which change of the withdrawn release was the bad one, so each counts: a setting that it has changed, and
-a service that it has added or removed. They are read from its snapshot, which stays until the next release.
+It is unknown which change of the withdrawn release was the bad one, so each counts.
 """
 
 from __future__ import annotations

@@ -1,32 +1,13 @@
 """Write to users' services, without losing their previous version and without overwriting another program's write.
 
-Swarm keeps only the spec before the last write, which is the target of `docker service rollback`. If the agent simply
-scaled a service, a rollback would undo the scaling instead of the user's last deployment. So `keep` first stores the
-user's previous version in a swarm config, and each change of ours ends with two writes:
+Swarm keeps only the spec before the last write, so after the agent had simply scaled a service, `docker service
+rollback` would undo the scaling instead of the user's last deployment. So `keep` stores the previous version in a
+config, and each change ends with two writes:
 
-1. `write_step` writes the spec with a label that refers to the stored version.
-2. `finish` writes the same spec without the label. The spec with the label is now swarm's `PreviousSpec`.
+1. `write_step` writes the spec with a label of the kind DONE, which refers to the stored version.
+2. `finish` writes it without the label. After an interruption, the leader does this.
 
-`rewrite` makes both writes. If it is interrupted between them, the leader's agent makes the second one.
-
-The label holds a `Transition` as JSON, and each write of the label is a *step*. The leader also uses that label while
-it reschedules a service's tasks. In the first write above, its `kind` is DONE: only the label's removal is left to do.
-A user's rollback returns to that labelled spec. The leader then sees the label, and completes the rollback to the
-stored version with a step of the kind BACK.
-
-Each spec has a registry login. The Engine API never shows it, but a write can take the login of `PreviousSpec`, which
-is called a *swap*. If the previous version needs its own login, both writes swap: the spec with the label gets the
-login of the previous version, and the final spec gets the present login back.
-
-These functions of transitions.py describe what has happened to a service since our last write:
-
-    is_overtaken    another program has written it
-    is_redeployed   that write has begun an update or a rollback
-    is_rolled_into  `docker service rollback` has returned it to one of our steps
-    is_undone       swarm itself has rolled our write back, because a task has failed
-
-`as_deployed` returns a service as it would be without our label and writes. A `login` parameter is a new registry
-login, or "" to keep the service's own. `reach` names a point at which tests interrupt the agent.
+A user's rollback then returns to the labelled spec, and the leader completes it with a step of the kind BACK.
 """
 
 from __future__ import annotations
@@ -80,6 +61,8 @@ def write_step(
 
     Each step gets a higher number than all earlier ones. After the write, that number is also recorded in the config
     with the previous version. A label with a lower number later shows the leader that the service was rolled back.
+
+    `login` is a new registry login, or "" to keep the service's own.
     """
     spec = spec or transitions.as_deployed(service).spec
     labels = [read_transition(service.spec), read_transition(service.previous_spec)]
@@ -200,6 +183,9 @@ def _may_swap(engine: Engine, service: Service) -> bool:
     """Return whether the previous version needs its own login, and a swap would restart none of the tasks.
 
     With another login, swarm replaces the tasks that have ended, that are pulling their image, or that were rescheduled.
+
+    In a swap, a write takes the registry login of `PreviousSpec`, which the Engine API never shows. Both writes swap:
+    the spec with the label gets the previous version's login, and the final spec gets the present one back.
     """
     if not previous.has_other_registry(transitions.as_deployed(service)) or not service.previous_spec:
         return False
