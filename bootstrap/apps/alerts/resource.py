@@ -1,9 +1,5 @@
-"""Plans the settings of alerts, which the managers keep in the swarm.
-
-The URLs are secrets, so a plan compares only a `Summary`: digests of their `sources` in the inventory, of the `urls`
-themselves and of the `cluster`'s outline, and the delay `after_s`. A manager's `View` has the present summary in
-`swarm["alerts"]`, which is None without alerts. `Silence` stands for the view if no manager responds. `Planned` has the
-desired and the existing resources, in this order, and the plan is their difference.
+"""Plans the settings of alerts, which the managers keep in the swarm. The URLs are secrets, so
+plans compare digests.
 """
 
 from __future__ import annotations

@@ -1,11 +1,4 @@
-"""Report the backups of data in `bootstrap status`. A failed backup never makes a command such as `up` wait.
-
-`facts` has the inventory (`cluster`) and a manager's answer (`view`, which is a View only if a manager has responded).
-That answer has an item for each entry of `backup.data`: a volume, or the dump of a database. An item has its last
-`good` backup, the last backup that a restore test has `loaded`, and under `trial` the result of the latest test.
-
-A problem with DURING_RUN can only end by itself while a command such as `up` is running.
-"""
+"""Report the backups of data in `bootstrap status`. A failed backup never makes a command such as `up` wait."""
 
 from __future__ import annotations
 

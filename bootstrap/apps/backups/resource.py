@@ -1,15 +1,5 @@
-"""Plans the settings of backups of data, which the managers keep in the swarm.
-
-Volumes and databases are backed up with restic. The inventory's settings for that are a `DataBackups`, and an `Item` is
-one entry of `backup.data`, with its times in seconds. `up` sends them to a manager's agent as a `Configure` request.
-
-The settings have secrets, so a plan compares only their `Summary`, which has digests instead: see `summarize`. The
-functions here return `Planned(desired, existing)`, and the plan is the difference between these two tuples of
-resources.
-
-A `View` is a manager's report on the swarm, and `Silence` replaces it if no manager responds. `view.swarm["backups"]`
-is None if backups are not set up. Otherwise it has the present `summary`, and `writes`, which is false if the cluster
-only reads the repository. `say` prints a remark for the user.
+"""Plans the settings of backups of data, which the managers keep in the swarm. Plans compare only digests of the
+secrets.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
-"""Build and push images with this machine's `docker buildx`. No other module uses this machine's engine.
+"""Build and push images with `docker buildx`. No other module uses this machine's engine.
 
-There are two steps. `Builder.build` runs before the plan, and only loads the images into this engine, each with a
-digest of its content as its tag. `Builder.push` runs after the plan is confirmed. `bake` reads the builds from stdin,
-so their arguments are in no command line and no environment.
-
-- A `Target` is a build with its name and repository; `build.options` are the keys of a target of `bake`.
-- A `Push` has a `target`, its `tag`, the full name `image`, and in `loaded` the local images that `build` returned.
-- `is_copied` is true for an image without a registry, which is copied to the nodes instead of being pushed.
+`Builder.build` runs before the plan, and sends nothing. `Builder.push` runs after the plan is confirmed.
 """
 
 from __future__ import annotations
@@ -149,7 +143,10 @@ class Builder:
         return tagged
 
     def _bake(self, targets: Sequence[Target], tag: str, output: str) -> dict[str, Any]:
-        """Build all targets at the same time, and return buildx's metadata."""
+        """Build all targets at the same time, and return buildx's metadata.
+
+        `bake` reads the builds from stdin, so their arguments are in no command line and no environment.
+        """
         variables = self._read_secrets(targets)
         definitions = {target.name: _define(target, tag, index) for index, target in enumerate(targets)}
         with tempfile.TemporaryDirectory(prefix="bootstrap-build-") as folder:

@@ -1,11 +1,7 @@
 """Copy images that are in no registry to the nodes that lack them, with `docker save` and `docker load`.
 
-Each node gets all images, so that a task can move, and any node can supply a new node. Images are found by their tags,
-since an image has another ID in containerd's store than in the classic one. A node receives only the layers it lacks.
-
-An `Agent` stands for a node, and its `where` is the hostname. `ask_all` calls a function for each item in parallel, and
-returns the results in order. `find_images` returns {"images": those that the node has}, or None without a response. A
-source is a function that writes the output of `docker save` to a file.
+Each node gets all images, so that it can run any task and supply new nodes. Images are found by their tags, since their
+IDs differ between containerd's store and the classic one.
 """
 
 from __future__ import annotations

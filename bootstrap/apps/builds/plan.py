@@ -1,13 +1,5 @@
-"""Decides when locally built images that are in no registry are copied to the nodes.
-
-A `Plan` lists the changes that a command will apply. Each change has an `action`, a `resource`, and `old`, which is the
-existing resource if there is one. A resource of the kind `host` is a machine, and one of the kind `node` is its
-membership in the swarm. `supply_nodes` copies the images to the running machines before a plan is applied.
-`with_supplies` changes the plan so that the hosts that it creates or starts get the images too.
-
-`Copies` knows the images and does the copying: `copy(targets, others)` sends the targets the images that they lack,
-from this computer or from any of the given nodes, and returns {image: [errors]}. An `Agent` runs commands on one node,
-whose hostname is its `where`.
+"""Decides when images that are in no registry are copied: to running machines before a plan, and to new hosts during
+it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,5 @@
 """Builds the errors for volumes that cannot get a home, each with a fix that keeps the data.
 
-The *home* of a volume is the node or data disk that has its files. A `Candidate` is a node that could become a home,
-and a `Group` is a set of services that share volumes and must therefore run on one node. A *copy* is a volume on one
-node; it is *retired* once `bootstrap move` has moved its data away.
-
 The `refuse_...` functions return their error and do not raise it.
 """
 

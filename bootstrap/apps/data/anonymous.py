@@ -1,18 +1,6 @@
 """Finds the anonymous volumes with files that a command is about to delete. Swarm deletes them when their task ends.
 
-An image can declare such volumes, so only the nodes know them all, and each node that may be affected is asked.
-losses.py uses the result to refuse the command if it would delete *protected* files, unless the user allows that with
-`--give-up`. A volume is protected if `_is_data` accepts it, or if it is the only copy of a global service.
-
-A `Step` is what the command is about to do. It has the `services` whose tasks it ends, and in `machines` a `Fate` for
-each affected instance ID, such as DELETED, or AT_RISK if its pool shrinks and the cloud chooses the machine.
-
-The `survey` is what a manager knows about the cluster's data:
-
-    services              {service: stack}, for the services that have tasks
-    mounted["anonymous"]  {node ID: {service: paths}}, the volumes that the service's settings show
-    reported_volumes      {node ID: {service: state}}, as the nodes last reported; NONE means no anonymous volume
-    reported_services     all services in these reports
+An image can declare such volumes, so only the nodes know them all.
 """
 
 from __future__ import annotations

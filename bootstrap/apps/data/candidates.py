@@ -1,20 +1,4 @@
-"""Describe and rank the nodes on which the data of services could be placed. Nothing here changes the cluster.
-
-A local volume has its files on one node or data disk, which is its *home*. A data disk is a cloud disk that outlives
-its machine. The services that mount the volume are *pinned*: a placement constraint keeps them at that home.
-
-To choose a home, a caller divides the services into groups that must share a node (`form_groups`), asks `Candidates`
-for the best nodes for each group, and gets the record to store from `describe_home`. The inputs are:
-
-- `User`: a dict for a service with data. `mounts` has the kind of each volume (LOCAL is a plain volume in the engine's
-  folder), and `pinned` lists the volumes at whose home the service must run.
-- `Step`: what the present command is about to do. `machines` has, by instance ID, a `Fate` for the data on each
-  affected machine; all fates but STAYS count as a deletion here. `disks` names the data disks that lose their machine
-  for good.
-- `DataSurvey`: the present state. It has the inventory (`cluster`), the `nodes`, the `machines` by instance ID, and the
-  cluster's stored JSON document (`control`), whose `homes` has the home of each volume. Its `copies` is
-  {instance ID: {volume: {"state": ...}}}; the first access asks the machines.
-"""
+"""Describe and rank the nodes that could become the home of a group of services. Nothing here changes the cluster."""
 
 from __future__ import annotations
 

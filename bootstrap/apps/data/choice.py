@@ -1,18 +1,8 @@
-"""Chooses the *home* of each volume: the node or data disk that keeps its files, and on which its services must run.
+"""Chooses the home of each volume. All volumes of a `Group` get the same home.
 
-Services that share volumes form a `Group`, and must run on one node. So the volumes of a group get the same home:
-
-1. A volume stays on the node that has its data, unless it is empty or given up and there is a reason to move it. The
-   user *gives up* a volume with `--give-up`, and so accepts the loss of its data.
-2. A volume whose recorded home is not available keeps that home, and its services wait for it.
-3. All other volumes go to the node of those that stay, or else to the best node that meets the group's constraints.
-
-A `Candidate` is a node as a possible home. It `is_leaving` if the command deletes its machine or disk, and it `suits` a
-group if it meets the group's constraints and is not about to be paused or drained.
-
-A *copy* is a volume on one node. It is EMPTY, FILLED, RETIRED (its data was moved to another node) or INCOMPLETE (a
-move or restore has begun to fill it). The `survey` is what was read from the cluster: `copies` by machine ID and
-volume, and in `uses` the service and node of the tasks that have mounted each volume.
+- A volume stays on the node that has its data, unless it is empty or given up and there is a reason to move it.
+- A volume whose recorded home is not available keeps that home, and its services wait for it.
+- The others go to the node of those that stay, or else to the best node that meets the group's constraints.
 """
 
 from __future__ import annotations

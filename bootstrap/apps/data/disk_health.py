@@ -1,10 +1,4 @@
-"""The data disks in a status: each with its machine and its last snapshot, and why a machine cannot use its disk.
-
-A data disk has a pool's volumes, and outlives its machine. Three sources are compared: the inventory's names of disks,
-the `id` that the control object (the cluster's stored record) has for each name, and the disks that the provider lists.
-Several disks can have one name, of which `current_disks` returns the newest. A machine's report about its disk has the
-`free` bytes and a `problem`, and is {} if it is unknown. DURING_RUN marks a problem that `up` fixes.
-"""
+"""The data disks in a status: each with its machine and its last snapshot, and why a machine cannot use its disk."""
 
 from __future__ import annotations
 

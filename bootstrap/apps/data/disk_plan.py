@@ -1,12 +1,4 @@
-"""The data disks in the plan of `up`: which ones it creates or changes, and what it refuses so that no data is lost.
-
-A data disk has a machine's volumes, and outlives the machine and even the cluster. Several disks can have one name,
-such as `db-1`; the one with the highest generation is current. A disk's `source` is the snapshot from which it was
-created, and its `owner` is the uid of a cluster.
-
-`control` is the cluster's shared JSON document, or None before the cluster exists. Its `disks` records each disk that
-the cluster uses, by name.
-"""
+"""The data disks in the plan of `up`: which ones it creates or changes, and what it refuses so that no data is lost."""
 
 from __future__ import annotations
 

@@ -1,13 +1,6 @@
-"""A data disk as a resource of a plan: create or change it, and record it.
+"""A data disk as a resource of a plan: create or change it, and record it in the control object.
 
-Several disks can have one name; the one with the highest generation is current. A disk's `source` is the snapshot from
-which it was created, and its `owner` is the uid of a cluster. The control object, the cluster's shared record at its
-provider, has a `DiskEntry` for each disk that the cluster uses. A disk is *announced* in its entry before it
-is created, so that the next run can tell after an interruption that the disk is new. An entry has three states:
-
-- With only `creating`, a disk of that generation is announced, and may exist already.
-- With `id`, `generation`, `source` and `blank`, the disk is in use; `blank` allows its machine to format it.
-- With all five keys, the disk is in use, and a newer generation is announced.
+A disk is announced there before it is created, so that the next run can tell after an interruption that it is new.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Decide whether a data disk of the inventory is created or kept, or whether the user must decide.
-
-Several disks can have one name; the one with the highest generation is current. A disk's `source` is the snapshot from
-which it was created, and its `owner` is the uid of a cluster. The control object, the cluster's shared record at its
-provider, has a `DiskEntry` for each disk that the cluster uses. The entry has the `id` of the disk in use, and in
-`creating` the generation that a run has announced before creating it.
-"""
+"""Decide whether a data disk of the inventory is created or kept, or whether the user must decide."""
 
 from __future__ import annotations
 

@@ -1,15 +1,6 @@
-"""Find the folders and unpinned volumes that a plan would leave behind, because their service may no longer run on the node that has them.
+"""Find the folders and unpinned volumes that a plan would leave behind, because their service must leave their node.
 
-For example, the folder /srv/uploads on the host web1 is *displaced* if its service gets a constraint that web1 does not
-meet.
-
-A volume has a *home*, which is the node or data disk that has it, and plan.py checks volumes separately.
-
-- A `User` is a service with data. `mounts` is keyed by its volumes and folders, `constraints` are its placement
-  constraints, and `pinned` lists the volumes at whose home it must run.
-- A `DataSurvey` is the cluster's present state. `uses` has, by folder, the nodes on which tasks have mounted it.
-  `list_suited(user)` returns the nodes on which a service may run now.
-- A `Candidate` is a node as it will be after the plan. A node's `facts` are the values that constraints compare.
+For example, /srv/uploads on web1 is displaced if its service gets a constraint that web1 does not meet.
 """
 
 from __future__ import annotations

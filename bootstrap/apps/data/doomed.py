@@ -1,9 +1,4 @@
-"""Lists the volumes that `down` deletes, so that it can name them before it asks for confirmation.
-
-The control object, which is the cluster's stored record, has the home of each volume: a machine, or a data disk
-(`is_disk`). `ask_copies` returns the volumes that each machine has. Their kind is in ON_NODE unless they are on a file
-server, and only those of the kind LOCAL are on a machine's data disk.
-"""
+"""Lists the volumes that `down` deletes, so that it can name them before it asks for confirmation."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Find the services that could leave their files behind, because no pin keeps them on the node that has these.
+"""Find the services that could leave a host's folder or a volume with `x-per-node` behind, because they have no pin.
 
-That is so for a folder of the host, and for a volume with `x-per-node`. A database is refused. Another service gets a
-note, because only its user knows whether each node may have its own files.
+A database is refused. Another service gets a note, because only its owner knows whether each node may have its own
+files.
 """
 
 from __future__ import annotations

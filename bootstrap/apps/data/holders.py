@@ -1,16 +1,4 @@
-"""Finds the node that has the data of a volume: by its recorded home, by the tasks that used it, or by its files.
-
-A volume's *home* is the node or data disk that the cluster has recorded as the place of its files. In that record, `id`
-is the instance or disk, and `node` is the node's ID: "" for a disk, or if a recovery of the swarm could not confirm it.
-
-- A `Candidate` is a node with its machine, and a *holder* is a candidate that may have the volume's data.
-- A `Group` is a set of services that share volumes, and so must run on one node.
-- A *copy* is the volume on one node. `read_state` returns EMPTY, FILLED, INCOMPLETE or RETIRED (its data was moved
-  away) for a copy, "" if the node has none, and None if the machine does not respond.
-- A volume is *given up* if the user has allowed the loss of its data with `--give-up`.
-- The `survey` is what the cluster has reported. `copies` has the volumes by instance and name. `uses` lists by volume
-  where tasks have mounted it: the `service`, the `node`, when the task `started`, and `is_live` if it still does.
-"""
+"""Finds the node that holds the data of a volume: by its recorded home, by the tasks that used it, or by its files."""
 
 from __future__ import annotations
 

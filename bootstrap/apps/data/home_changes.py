@@ -1,12 +1,4 @@
-"""Turns the chosen homes of volumes into one change of a plan, with its lines and notes. plan.py calls this module.
-
-A volume's *home* is the node or data disk that has its files. Services that mount the volume are *pinned* to it by a
-placement constraint. A `Home` record has the `id` of the machine or disk, the ID of its `node` ("" for a disk), a
-`name` to show, and the `services` that mount the volume, as {service: stack}.
-
-`survey` is what is known about the cluster's data now. `survey.control` is the cluster's stored document, with the
-`homes` by volume. `choice` has the homes that this plan has chosen.
-"""
+"""Turns the chosen homes of volumes into one change of a plan, with its lines and notes."""
 
 from __future__ import annotations
 

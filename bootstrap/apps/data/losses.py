@@ -1,22 +1,7 @@
 """Decide whether a command may take a step that could lose files, such as deleting a machine or removing a service.
 
-The step is refused if it would lose files, unless the user has named them with `--give-up` or their `Data` is not
-marked `is_protected`. Each such `Loss` has `is_refused` set. These types take part:
-
-- `Step`: what the command is about to do to machines, disks and services.
-- `DataSurvey`: what is known about the cluster's machines, services and their data.
-- `Data`: one *place* on one node. A place is a volume, a folder of the node, or a service's anonymous volumes.
-- `Loss`: the effect of the step on one `Data`, as `find_losses` returns it. Its `fate` says what happens, such as
-  DELETED with the machine, or UNUSED if the services no longer find the files. HARMLESS fates, in which the files
-  stay on their node or data disk, are never refused.
-- `Release`: what the plan does to the stacks. `lost` has the places that services lose, `removed` the stacks that are
-  removed, and `inherited` the stacks whose places another stack takes over, as after a rename.
-
-`judge_step` finds the losses, and then asks the machines whether the places have files:
-
-- Data that is known to be on a node is a *certain* loss. It counts unless the node says that it is EMPTY.
-- Data that may be on a node is a *doubtful* loss. It counts only if the node says that it is FILLED.
-- Anonymous volumes are only listed if they have files, so they always count.
+The machines are asked whether the affected places have files. A loss of known data is certain, and counts unless its
+node reports EMPTY. A loss of possible data is doubtful, and counts only if its node reports FILLED.
 """
 
 from __future__ import annotations

@@ -1,23 +1,6 @@
 """Build the errors and notes that tell the user how a command would affect the data of services.
 
-A *place* is a volume, a folder of a node, or the anonymous volumes of a service. Before a `Step`, such as removing a
-machine or deploying a stack, agent/data_guard.py returns a `Loss` for each affected place, and refuses or allows it.
-losses.py then calls `refuse_loss` for each refused loss, and `describe_allowed` for the others. The user accepts a loss
-with the option `--give-up NAME`, whose text the `_advise_*` functions get as `give_up`.
-
-The functions get these values:
-
-- `Loss`: its `fate` is the effect, which `_REFUSED` and `_EFFECTS` spell out. Its `data` has the place's `name`, its
-  `services` as {service: stack}, the `holder` (a hostname), that machine's ID (`instance`), and the data `disk` or "".
-- `DataSurvey`: what is known about the cluster's data. `mounted["users"]` are the deployed services with data.
-  `control["homes"]` has the *home* of each volume: the node or disk that has its data, and at which its services must
-  run.
-- `User`: a service with data. `mounts` is keyed by its places, and `targets` maps each path in its containers to a
-  place.
-- `LostPlace`: the `path` in a container at which a service (`user`) will no longer find a `location`. That is a place
-  (`source`) and a folder `below` it, which is "" for the whole place.
-
-A `Note` is (code, hostname or None, message, advice).
+The parameter `give_up` is the text of the option that accepts the loss, such as `--give-up shop_db`.
 """
 
 from __future__ import annotations

@@ -1,23 +1,7 @@
-"""Find the files that services would no longer find after a deployment. plan.py calls this; it contacts nothing.
+"""Find the files that services would no longer find after a deployment. This contacts nothing.
 
-A *place* is a named volume or a folder of a node. Its `source` is the volume's name or the folder's path. A `User` is a
-dict that describes a service with data, for example:
-
-    {"name": "shop_db", "stack": "shop", "image": "postgres:17",
-     "mounts": {"shop_data": ...},  # the kind of each place; FOLDER for a writable bind mount
-     "written": ["shop_data"],  # the places that it can change
-     "targets": {"/var/lib/postgresql/data": "shop_data"}}  # by path in the container; "" for an anonymous volume
-
-A `Location` is (source, below): a folder within a place, where "" is its top. `locate(user, path)` returns the Location
-behind a path in the container, or None.
-
-A service's *successor* is its own version after the deployment. Services are of three kinds:
-
-- A database whose folder is known (`is_database_image`) looks only there. `find_database` returns that `folder` and its
-  `location`, which is None if no place has the folder. If PostgreSQL's tag shows no version, the folder has the
-  wildcard ANY_VERSION in its place.
-- An *opaque* database, such as Elasticsearch, has an unknown folder, so its mounts must keep their paths.
-- Any other service is assumed to look wherever a place is mounted.
+A database whose folder is known looks only there. An opaque database has an unknown folder, so its mounts must keep
+their paths. Any other service is assumed to look wherever a place is mounted.
 """
 
 from __future__ import annotations
@@ -93,7 +77,10 @@ def list_inherited(before: Sequence[User], after: Sequence[User]) -> set[str]:
 
 
 class _Comparison:
-    """Compares the services before and after a deployment. Its dicts are keyed by service name, unless noted."""
+    """Compares the services before and after a deployment. Its dicts are keyed by service name, unless noted.
+
+    A service's successor is its own version after the deployment.
+    """
 
     def __init__(self, before: Sequence[User], after: Sequence[User], follows: Follows) -> None:
         self._follows = follows

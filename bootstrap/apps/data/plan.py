@@ -1,26 +1,7 @@
-"""Extend the plan of `up` so that it keeps the data of services safe. `with_homes` is the main entry point.
+"""Extend the plan of `up` so that it keeps the data of services safe. Start with `with_homes`.
 
-A *place* is a volume, or a folder of a node, that has a service's files. Three things are added to a plan:
-
-- The *home* of each volume: the node or data disk that has its files. A placement constraint, the *pin*, keeps the
-  volume's services there.
-- The *handover* of a place to another service: the former service must end before the new one writes there.
-- The *verdict* of `judge_step`: refusals, which are errors that stop the plan because it would lose data, and notes
-  about the losses that are allowed. The user allows a loss with `--give-up` (`given_up`).
-
-For example, if the inventory removes the node that is the home of `shop_db`, the plan gets a refusal.
-
-The functions share these arguments:
-
-- `survey` is what is known about the cluster's data. `cluster` is the inventory, and `view` is a manager's answer, or
-  None. `control` is the cluster's stored record, with the `homes` by volume.
-  `mounted["users"]` are the deployed services with data; reading them calls a manager.
-- `wanted` are the services with data after the plan. A `User` is such a service, not a person: a dict with its `name`,
-  its `stack`, the places that it `mounts`, and the volumes that need a home (`pinned`).
-- `step` is what the plan does, in the form that `judge_step` checks: the fate of the data on `machines` by instance
-  ID, the abandoned `disks`, the places that become `unused`, the places from which services are `displaced` to other
-  nodes, and the `services` whose tasks are replaced.
-- `release` is what the plan does to the stacks: see `_describe_release`.
+The plan gets the homes of volumes, the handovers of places between services, and refusals or notes about losses.
+`wanted` always holds the services that have data after the plan.
 """
 
 from __future__ import annotations

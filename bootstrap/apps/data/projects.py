@@ -1,15 +1,4 @@
-"""Add notes to the plan of `up` about what becomes of the ports and mounts of Compose projects.
-
-A *project* is a stack whose files were written for `docker compose`. `stack.translated` records what bootstrap has
-changed so that it runs on a swarm. Its `kinds` says what becomes of each path that is mounted from the project's
-folder:
-
-    FILES  a file or folder that is copied to the swarm with each release (deployment) of the stack
-    EMPTY  a folder without files that is only read
-    DATA   a folder that is replaced with a named volume
-
-A `View` is a manager's report on the running swarm.
-"""
+"""Add notes and refusals to the plan of `up` about what becomes of the ports and mounts of Compose projects."""
 
 from __future__ import annotations
 

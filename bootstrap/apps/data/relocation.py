@@ -1,15 +1,4 @@
-"""Plans a new home for volumes: `plan_move` for the command `move`, and `plan_rescue` for a restore whose home is lost.
-
-The *home* of a volume is the node or data disk that has its files; services that are *pinned* to the volume run only
-there. Nothing is changed here: the result, a `Relocation`, is a request that the swarm's leader carries out.
-
-A `User` describes a service that mounts volumes, and a `Group` is a set of users that share volumes and so must share a
-node. A `Candidate` is a node as a possible home. `Candidates.list_empty` returns those that could become a group's home
-and have no files in its volumes, the best first. The functions `advice.refuse_*` return the error to raise.
-
-The `DataSurvey` reads what the cluster knows about its data: `control["homes"]` has the recorded home of each volume,
-`mounted["users"]` the deployed services with data, and `copies` the volumes that each machine has reported.
-"""
+"""Plans a new home for volumes, for `move` and for a restore whose home is lost. The leader carries the result out."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""Stores on which nodes the volumes have their data, and asks the machines about their volumes.
-
-The *home* of a volume is the node or data disk that has its files. The node at the home gets a label, and each service
-that uses the volume gets a placement constraint for that label, a *pin*: `node.labels.bootstrap.home.VOLUME == true`.
-
-`Homes` is the step of a plan that stores changed homes. `ask_copies` and `ask_states` query the agents on the machines
-in parallel. `keep_pins` removes unneeded pins from a stack.
-"""
+"""Stores the homes of volumes, removes needless pins from a stack, and asks the machines about their volumes."""
 
 from __future__ import annotations
 

@@ -1,16 +1,4 @@
-"""Describe what a plan or a command does to machines and disks, so that agent/data_guard.py can refuse a loss of data.
-
-The description is a `Step(machines, disks)`; an empty `Step()` affects no data. `disks` are the names of the data disks
-that get no machine any more. `machines` has a `Fate` by instance ID, which says what becomes of the machine's data:
-
-    DELETED  it is deleted with the machine
-    AT_RISK  the cloud may choose this machine for deletion
-    LEFT     it remains on a host that leaves the swarm
-    STAYS    it is kept: the node is only out of service for a while, or is dead already
-
-`control` is the cluster's shared record. `cluster.by_hosts` is true if the inventory lists existing hosts, whose
-machines bootstrap never deletes.
-"""
+"""Describe what a plan or a command does to machines and disks as a `Step`, which the guard for data can judge."""
 
 from __future__ import annotations
 

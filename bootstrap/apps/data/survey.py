@@ -1,19 +1,6 @@
 """Find out where a cluster's services keep files, so that commands can refuse steps that would lose them.
 
 A manager knows the services and their tasks, but only the machines know which volumes they have.
-
-- A *place* is a volume or a folder of the host in which a service keeps files.
-- A `User` is a service that mounts a place. Its `mounts` has the kind of each place: LOCAL or DEVICE for a volume on
-  the node (together ON_NODE), FOLDER for a folder of the host, and REMOTE for storage that all nodes share. A `Use`
-  records that a task of the service has mounted a place on a node.
-- The *home* of a volume is the node or data disk that has its files. A constraint (a *pin*) keeps a service at
-  the home of its `pinned` volumes.
-- A `Data` is one place on one machine (`holder` is its hostname), or on a data `disk`. It is *protected* if no command
-  may lose it without `--give-up`. `list_data` returns the known data, and `list_possible_copies` the data that only the
-  machines can confirm.
-
-`control` is the cluster's stored record, with the `homes` by volume and the data `disks` by name. A home lists the
-volume's former homes in `retired`; their copies are obsolete.
 """
 
 from __future__ import annotations

@@ -1,16 +1,4 @@
-"""Predict what a plan does to the services that keep data: what they mount afterwards, and whose tasks end.
-
-A plan is the list of changes that `up` would make. The *home* of a volume is the node or data disk that has its files.
-A *pin* is the placement constraint that keeps a service at that home. A `User` describes a service that keeps data:
-
-    name, stack  the service's full name, and its stack
-    mounts       the kind of each of its volumes and folders; the volumes of the kinds in ON_NODE exist on one node only
-    written      the volumes and folders that it can change
-    pinned       the volumes at whose home it must run
-
-`stack.users` are these services as the compose files describe them. A `DataSurvey` describes the running cluster; its
-attributes ask the nodes when they are first read.
-"""
+"""Predict what a plan does to the services that keep data: what they mount afterwards, and whose tasks end."""
 
 from __future__ import annotations
 

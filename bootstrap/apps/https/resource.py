@@ -1,8 +1,4 @@
-"""Create the internal certificate of the built-in stack `https`, and read the state of its sites from the cluster.
-
-The stack has two services: the proxy, and CERTS, which obtains the sites' certificates. A `View` is a manager's report
-on the swarm, and `view.agent` calls bootstrap's agent on that manager.
-"""
+"""Create the internal certificate of the built-in stack `https`, and read the state of its sites from the cluster."""
 
 from __future__ import annotations
 

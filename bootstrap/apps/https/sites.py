@@ -1,14 +1,7 @@
 """Merge the HTTPS sites for `up --stack`, which must change only what belongs to one stack.
 
-A route leads from a path of a site to a service. A `Site` has its default route in `backend`, and the others in
-`paths`. A stack *owns* a site if it serves the site's shortest path.
-
-The sites that the stack owns get their settings from the inventory. In all sites, only the routes to the stack's own
-services change. For example, if stack `shop` serves example.com and stack `api` serves example.com/api, then `--stack
-api` can change the route /api, but not the site's certificate.
-
-A snippet is the part of the user's Caddyfile (`config`) that has the name of a site. `Https.joined` are the networks
-that the proxies need.
+A stack owns a site, and decides its settings, if it serves the site's shortest path. If `shop` serves example.com and
+`api` serves example.com/api, then `--stack api` can change the route /api, but not the certificate.
 """
 
 from __future__ import annotations

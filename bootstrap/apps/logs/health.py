@@ -1,8 +1,4 @@
-"""Check for the cluster's status whether each node delivers its containers' logs to the inventory's log destination.
-
-The agent on a node can include the state of its log delivery (`LogsState`) in its regular reports to the managers.
-`facts.reports` has these reports by instance ID. Nodes without a report are asked directly.
-"""
+"""Check for the status whether each node delivers its containers' logs to the log destination."""
 
 from __future__ import annotations
 

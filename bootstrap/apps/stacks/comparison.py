@@ -1,8 +1,5 @@
-"""Decide whether a deployed stack (`report`) can be compared with its files (`stack`), and whether they were rolled back.
-
-`stack.missing` names the variables that are not set, and `stack.unread` says which file is missing. Of the report,
-`hash` is the deployed `stack_hash`, or None if the deployment did not end. `base` is the same without the `inherited`
-variables, which came from the shell or `.env`. `withdrawn` is the hash that was rolled back.
+"""Decide whether a deployed stack (`report`) can be compared with its files (`stack`), and whether they were rolled
+back.
 """
 
 from __future__ import annotations

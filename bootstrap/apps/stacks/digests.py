@@ -1,15 +1,6 @@
-"""Compute the digest by which a plan detects that a stack's files or variables have changed.
+"""Compute the digests by which a plan detects that a stack's files or variables have changed.
 
-Clusters store these digests, so any change to what is hashed deploys their stacks again. These fields of a `Stack` are
-used:
-
-- `files`: (path, text) of its compose files. `extended` has the texts of the files that these include or extend.
-- `env`: the values of its variables. `inherited` names those that come from the shell or `.env`.
-- `beside`: (name, text) of its env files.
-- `objects`: its configs and secrets.
-- `compose`: whether it is run as `docker compose` would run it. `filled` then has "SERVICE NAME=value" for each
-  variable from a service's env file, and `translated.private` has the owner and mode of each file that not all users of
-  a service can read.
+Clusters store them, so any change to what is hashed deploys their stacks again.
 """
 
 from __future__ import annotations

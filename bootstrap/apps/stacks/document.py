@@ -1,10 +1,4 @@
-"""Build the `Deployment`: the document from which the agent on a manager deploys a stack.
-
-A `Stack` is what was read from the compose files. Its `texts` are the files that Docker gets, and `scalable` the same
-with a variable for each number of replicas. In the document, a service has its name in the swarm, STACK_SERVICE.
-A *migration* is a job that runs once for each deployed version of the stack. Each key of the document is described at
-`Deployment` in agent/protocol/requests.py.
-"""
+"""Build the `Deployment`: the document from which the agent on a manager deploys a stack."""
 
 from __future__ import annotations
 

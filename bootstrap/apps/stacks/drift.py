@@ -1,19 +1,4 @@
-"""Report *drift* in the status: the networks and stacks that differ from the inventory.
-
-`facts.drift` is the plan that would correct them. If it changes a stack's field `hash`, the stack's files or variables
-are new. `facts.up` and `facts.command(...)` are command lines for the user.
-
-A stack can also differ because of a rollback, of which there are two kinds:
-
-- Swarm rolls back one service whose update fails.
-- A user *withdraws* the release of a whole stack with `bootstrap rollback`. `is_withdrawn` returns whether deploying
-  the present files would undo that.
-
-`facts.stacks` describes each deployed stack. `ours` says whether bootstrap has deployed it, `rolled_back` has the error
-of each service that swarm has rolled back, and `release["state"]` is RESTORING while a withdrawal is in progress.
-
-A `Problem` takes a code, a hostname or None, a message and a fix. DURING_RUN says that a running command may end it.
-"""
+"""Report in the status the networks and stacks that differ from the inventory, also because of a rollback."""
 
 from __future__ import annotations
 

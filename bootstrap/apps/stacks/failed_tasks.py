@@ -1,11 +1,6 @@
 """Reads the last log lines of the tasks that keep `up` waiting, or because of which it has failed.
 
-The agent, bootstrap's program on a manager, reads the logs. It gets the stacks' secrets with the request, so that it
-can redact them. A `View` is a manager's report of the swarm. For each stack, it names the services in question:
-
-- `waiting`: those with too few tasks, each with its `error`, and whether its tasks have `ended` without an error.
-- `rolled_back`: the error of each service that swarm has rolled back, by name.
-- `unproven`: the names of new services whose tasks have only just started.
+The agent gets the stacks' secrets with the request, so that it can redact them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Give a stack its image volumes, which agent/protocol/places.py explains.
 
-A deployed service shows its own, and core/plan/image_volumes.py finds those of new images. The hash of a stack depends
-on neither, so they cause no deployment by themselves.
+They are not in the stack's hash, so they cause no deployment by themselves.
 """
 
 from __future__ import annotations

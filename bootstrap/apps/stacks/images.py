@@ -1,13 +1,4 @@
-"""Check that the nodes can get a stack's images, and put built or deployed images into its compose files.
-
-The checks get `MissingImage`s by service: an `image` that cannot be pulled, with the IDs of the `nodes` that can run
-the service. They then ask the nodes whether they already have it. `agents` returns a client for each running machine,
-whose `where` is the hostname. A node's answer has its ID in `node` ("" before it has joined), and the `images` that it
-has.
-
-In a `Stack`, `built` has the image of each service with `build`, and `unbuilt` lists the services that have none yet.
-`texts` are the compose files for Docker; `scalable` and `databases` are variants of them, which name the images too.
-"""
+"""Check that the nodes can get a stack's images, and put built or deployed images into its compose files."""
 
 from __future__ import annotations
 
@@ -34,7 +25,10 @@ NOT_BUILT = "not_built"  # the code of a refusal
 def refuse_images(
     stack: str, missing: Mapping[str, MissingImage], agents: Callable[[], Sequence[Agent]]
 ) -> Iterator[BootstrapError]:
-    """Yield an error for each service whose image is neither in its registry nor on its nodes."""
+    """Yield an error for each service whose image is neither in its registry nor on its nodes.
+
+    `agents` returns the agent of each running machine.
+    """
     for service, nodes in find_lacking(missing, agents):
         yield _image_error(stack, service, missing[service]["image"], nodes)
 

@@ -1,9 +1,7 @@
 """Follow a job from the command line until it ends.
 
-A *job* is a swarm service with one task that runs once: a stack's migration, or the command of `bootstrap run`. It can
-take longer than one remote call may, so this module polls the *agent*, bootstrap's program on a manager. Each call
-waits for a few seconds, and renews the job's *lease*: the swarm's leader removes a job of `bootstrap run` about which
-no call has asked for LEASE_TIME seconds.
+It can outlast one remote call, so the agent is polled. Each call renews the lease without which the leader removes a
+job of `bootstrap run`.
 """
 
 from __future__ import annotations

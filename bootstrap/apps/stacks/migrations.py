@@ -1,22 +1,7 @@
 """Runs the steps before the deployment of a whole stack: its migrations, and the services that others wait for.
 
-A *migration* is a job that runs once for each release. A *stage* is a service that may only start when others are
-healthy. For each migration and stage in turn, `Migrator.run` deploys only the services that it needs, and waits until
-they are healthy. A migration then runs. The caller deploys the whole stack afterwards. A service's *short name* lacks
+The agent records which migrations have completed, so an interrupted run can be repeated. A service's short name lacks
 the prefix `STACK_`.
-
-The agent on a manager records which migrations have completed, so an interrupted run can be repeated. It answers with
-`Migrations`:
-- `pending`: the migrations that have not completed for this release.
-- `running`: the migration that is running now, or "". With `is_earlier`, it belongs to an earlier release.
-- `job`: the name of the temporary service that runs each migration.
-
-A `ServiceSummary` is the agent's report on a service. Each of these parts is None unless it applies, and can have an
-`error`:
-- `late`: too few tasks run. `ended` is set if they have ended without an error, and `gave_up` if swarm restarts none.
-- `job`: the service is in a job mode. Its flags are `unfinished` and `gave_up`.
-- `rollout`: an update is in progress.
-- `series`: tasks have failed recently.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Finds the networks that exist in the swarm with other settings than their stack's compose files declare.
-
-A `Declaration` is a network as the files declare it. A `View` is a manager's report on the swarm, and a `NetworkReport`
-is one existing network in it.
-"""
+"""Finds the networks that exist in the swarm with other settings than their stack's compose files declare."""
 
 from __future__ import annotations
 

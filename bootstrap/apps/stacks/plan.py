@@ -1,16 +1,4 @@
-"""Add to a plan what its deployments do to the services, and what cannot take effect.
-
-A manager computes this `Preview` of a stack without deploying it. These of its keys are used here:
-
-- `services`: what changes in each service. `migrations`: the migration jobs that will run.
-- `missing`, by service: an image that its registry lacks.
-- `hostnames`: the hostnames that new services get. `relabelled`: the volumes that would get other labels.
-- `lost_subpaths`: the services whose `volume.subpath` the manager's Docker client would drop.
-
-A `SwarmStack` is a stack as a resource of the plan. Its `stack` is what was read from the files, or None if the
-inventory lacks it. It is applied after the resources whose keys are in `after`, which includes `depends`. A plan's
-`refusals` are errors that prevent it from being applied.
-"""
+"""Add to a plan what its deployments do to the services, and what cannot take effect, from the stacks' previews."""
 
 from __future__ import annotations
 

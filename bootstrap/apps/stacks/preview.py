@@ -1,17 +1,4 @@
-"""Preview the deployment of stacks for a plan, and find the changes that Docker would refuse or ignore.
-
-The command line sends a stack to the agent on a manager, which compares it with the running services and answers with a
-`Preview`. These keys are read here:
-- `services`: each service that changes, with its `fields`.
-- `migrations`: the one-off jobs that have not run yet for this version of the stack.
-- `refused`: by service, an image for which the registry refuses the login.
-- `fixed`: the configs and secrets that exist with other content under a name that the compose file sets.
-- `volumes`: {name: whether services use it now}, for the volumes that get another driver or other options.
-
-A `SwarmStack` is a stack as a resource of the plan: `stack` has what its files declare, and `agent` calls the manager.
-An agent's `where` is the hostname of its node. `say` prints a remark for the user. `ask_all` calls a function for each
-item in parallel, and returns the results in order.
-"""
+"""Ask a manager to preview the deployment of stacks, and find the changes that Docker would refuse or ignore."""
 
 from __future__ import annotations
 

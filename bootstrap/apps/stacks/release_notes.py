@@ -1,10 +1,4 @@
-"""Build the notes about releases and rollbacks that are shown with a plan, before the user confirms it.
-
-A *release* is one deployed version of a stack. `bootstrap rollback` returns the stack to an earlier release, whose
-state is RESTORING during the rollback, and RESTORED afterwards. Commands then skip that stack until it is corrected.
-
-A `Note` takes a code, a hostname (always None here), a message, and advice for the user.
-"""
+"""Build the notes about releases and rollbacks that are shown with a plan, before the user confirms it."""
 
 from __future__ import annotations
 

@@ -1,10 +1,7 @@
 """Adjust a plan for the releases of stacks: record where each comes from, and leave out those that were undone.
 
-A release is one deployed version of a stack, and its "origin" is its commit, time and user. A stack is "withdrawn" if
-deploying its present files would undo a rollback. No command deploys what `bootstrap rollback` has undone. Commands
-that only repair the cluster, such as `roll`, have `cluster.only_repairs` set, and keep Docker's rollbacks too.
-
-A `SwarmStack` is a stack as a resource of the plan. A `View` is the swarm's state as a manager reports it.
+No command deploys what `bootstrap rollback` has undone. Commands that only repair, such as `roll`, keep Docker's
+rollbacks too.
 """
 
 from __future__ import annotations

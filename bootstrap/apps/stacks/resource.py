@@ -1,13 +1,4 @@
-"""Describe each stack as a resource of a plan, and deploy it through the agent, bootstrap's program on a manager.
-
-A plan compares `desired_stacks`, from the inventory, with `existing_stacks`, from a manager's report (`View`). Where
-they differ, `up` calls `create`, `update` or `delete` of the `SwarmStack`. A deployment first runs the
-stack's migrations (one-off jobs), and then sends the agent a `Deployment`, a document with the files and settings.
-
-A `Stack` is what was read from the compose files, and a `StackReport` describes a deployed stack. A *release* is one
-version of a stack, named by the stack's hash followed by a digest of its images. The stack `https` is bootstrap's own,
-and runs the HTTPS proxy.
-"""
+"""Describe each wanted or deployed stack as a resource of a plan, and deploy it through the agent on a manager."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""Keeps a release from restarting a service only to give it the start period for its image's health check.
+"""Keeps a release from restarting a service only to give it the start period that a Compose project's translation adds.
 
-The translation of a Compose project adds that period to each service without `healthcheck`. A service that was deployed
-without it gets it with the next change that replaces its tasks anyway.
+The service gets it with the next change that replaces its tasks anyway.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Decide which digest the tag of each deployed service stands for in a deployment.
 
-`docker stack deploy` would look up every tag again, and drop the digest if the registry does not respond. So the files
-that it gets name the digests: the running ones, unless the plan releases a tag that has moved (core/plan/tags.py).
-`resolved` has these images by the name of their service in the swarm.
+`docker stack deploy` would look up every tag again, and drop the digest if the registry does not respond. So its files
+name the running digests, unless the plan releases a tag that has moved.
 """
 
 from __future__ import annotations

@@ -1,15 +1,5 @@
-"""Notes about deployed stacks that cannot be compared with their files, because this machine lacks files or variables.
-
-For example, CI has deployed a stack with the variable TAG, and a person now runs `plan` in a shell without it.
-
-A `StackReport` describes a deployed stack; its `hash` is None if the deployment did not end. A `Stack` is what the
-inventory has: `inherited` names its variables that come from this shell or from `.env`, and `unread` says which of its
-files is unreadable, or is "". The imported helpers compare the two:
-
-- `lost_variables` returns the variables that the deployment had, and that are not set now.
-- `is_skipped` is true if the plan treats the stack as unchanged because variables or files are missing.
-- `explain_uncompared` returns a clause about the missing file, such as ".env is missing", or "".
-- `find_changed` returns the variables that are set and differ from the deployment; None if that is unknown.
+"""Notes about deployed stacks that cannot be compared with their files, because this machine
+lacks files or variables.
 """
 
 from __future__ import annotations

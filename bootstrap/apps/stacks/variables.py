@@ -1,12 +1,7 @@
-"""Detect which of a stack's environment variables have changed since its last deployment, without storing the values.
+"""Detect which of a stack's inherited variables have changed, even if this shell sets only some of them.
 
-The *inherited* variables of a stack are those that it takes from the shell in which bootstrap runs. `stack.inherited`
-has their names, and `stack.env` their values. A later shell may set only some of them. To compare these, each
-deployment stores one digest per variable in the swarm, as the text `ROUNDS SALT DIGEST…`. A manager's `StackReport`
-returns that text as `variables`, and the names as `inherited`.
-
-The stored text is not secret, and a value can be a short password. So the digests are slow to compute, and each has its
-own salt: a random one for the deployment, followed by the variable's name.
+Each deployment stores one digest per variable. These are not secret, and a value can be a short password, so each is
+slow to compute and has its own salt.
 """
 
 from __future__ import annotations
