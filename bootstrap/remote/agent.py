@@ -1,10 +1,7 @@
 """Run our code on a node: arguments in, one JSON document out. This module chooses how the code gets there.
 
-- A call always runs this release's agent. It names its version, and an installed agent of another version refuses it
-  before any effect. The call is then repeated with a *sent* agent, which travels on stdin. Nothing is remembered between
-  calls, so an agent can be updated at any time. A sent agent lacks what only the running one knows, such as the nodes'
-  reports: see swarm/agents.py.
-- A script needs only Python or a shell on the node. It is for checks and repairs while the agent may be the problem.
+A call always runs this release's agent. A script needs only Python or a shell on the node, and is for checks and
+repairs while the agent may be the problem.
 """
 
 from __future__ import annotations
@@ -133,7 +130,12 @@ def is_other_version(result: Result) -> bool:
 
 
 def run_verb(runner: Runner, verb: str, *argv: str, stdin: str = "", timeout: float) -> Result:
-    """Run a verb of this release's agent, and return its result, whatever its exit code."""
+    """Run a verb of this release's agent, and return its result, whatever its exit code.
+
+    An installed agent of another version refuses the call before any effect. The call is then repeated with an agent
+    that is sent on stdin, and that lacks what only the running one knows: see swarm/agents.py. Nothing is remembered
+    between calls, so an agent can be updated at any time.
+    """
     if verb != verbs.INSTALL:  # it must also replace an agent that does not start
         result = runner.run(build_command(verb, *argv), stdin=stdin, timeout=timeout)
         if not is_other_version(result):

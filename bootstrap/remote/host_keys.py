@@ -1,10 +1,6 @@
 """Verify the host key that a machine presents.
 
 paramiko reads only the key of a host certificate. The rest is verified here; OpenSSH's PROTOCOL.certkeys describes it.
-
-`target.host_key` has the known keys, one per line. A line can begin with a mark: REVOKED refuses that key, AUTHORITY
-accepts the certificates that it signs, and WITHOUT_PORT accepts it without making another key an error. `verify` tries
-these in order: revoked keys, known keys and fingerprints, authorities, and for a machine without a known key `learn`.
 """
 
 from __future__ import annotations
@@ -67,7 +63,11 @@ def create_transport(target: SshTarget, sock: Any, **options: Any) -> paramiko.T
 
 
 def verify(target: SshTarget, key: paramiko.PKey, learn: AcceptNewKey | None) -> None:
-    """Raise HostKeyError unless `target.host_key` accepts the machine's key. `learn` may accept the key of a new machine."""
+    """Raise HostKeyError unless `target.host_key` accepts the machine's key. `learn` may accept the key of a new machine.
+
+    The marks are checked in this order: REVOKED refuses a key, WITHOUT_PORT accepts it without making another key an
+    error, and AUTHORITY accepts the certificates that it signs.
+    """
     presented = format_key(key)
     lines = _accepted(target)
     if f"{REVOKED} {presented}" in lines:

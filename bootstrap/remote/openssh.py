@@ -1,7 +1,5 @@
-"""Use the user's own `ssh` program: an interactive session, entries for its configuration, and its configuration files.
-
-`ssh` refuses a configuration file that begins with a byte order mark or is UTF-16, as editors on Windows write them.
-Such a file, and each file that includes one, is copied without the mark; all others are used in place.
+"""Use the user's own `ssh` program: an interactive session, entries for its configuration, and
+its configuration files.
 """
 
 from __future__ import annotations
@@ -217,7 +215,11 @@ class ConfigFiles:
         return self.wrapper(f'UserKnownHostsFile "{in_home}/known_hosts"', *(f'IdentityFile "{path}"' for path in keys))
 
     def readable(self, path: Path, base: Path, depth: int = 0) -> Path:
-        """Return the path, or that of a copy if `ssh` cannot read the file. Relative includes start at `base`."""
+        """Return the path, or that of a copy if `ssh` cannot read the file. Relative includes start at `base`.
+
+        `ssh` refuses a file that begins with a byte order mark or is UTF-16, as editors on Windows write them. A file
+        that includes such a file is copied too.
+        """
         try:
             text, usable = decode_config(path.read_bytes())
             usable = usable and not _has_other_owner(path.stat())

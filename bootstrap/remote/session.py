@@ -2,18 +2,6 @@
 
 Commands without input run through fabric. All others use paramiko's channel directly, because fabric would send their
 input one byte at a time.
-
-Each command runs in the script of shell.py, which prints the byte OUTPUT_START once it runs as root. What comes before
-that is the greeting of the login shell, and until then sudo may ask for a password.
-
-A `Session` is used once, in one of these ways:
-
-- `run` sends the input and returns the whole output.
-- `start`, followed by `finish` with the input, by `relay` for this process's streams, or by `stream` for two pipes.
-- `run_until_answer` for a script that keeps running after it has printed the byte ANSWER_END.
-
-A timeout or a lost connection raises nothing: the `Outcome` then has the code -1. Its `stdout` still begins with the
-greeting and OUTPUT_START, from which the caller sees whether sudo has succeeded.
 """
 
 from __future__ import annotations
@@ -47,7 +35,10 @@ ANY_PROMPT = re.compile(rb"\x05|^[^\n]*pass(?:word|phrase|code)[^\n]*: ?\Z", re.
 
 
 class Outcome(NamedTuple):
-    """How a command ended. The code is negative if it was interrupted."""
+    """How a command ended. The code is negative if it was interrupted.
+
+    `stdout` begins with the login shell's greeting, and then has OUTPUT_START if sudo has succeeded.
+    """
 
     code: int = -1
     stdout: bytes = b""
@@ -55,7 +46,11 @@ class Outcome(NamedTuple):
 
 
 class Session:
-    """A channel for one command. With a `password`, sudo's prompt is answered. Timeouts are in seconds."""
+    """A channel for one command. With a `password`, sudo's prompt is answered. Timeouts are in seconds.
+
+    It is used once: with `run`, with `run_until_answer`, or with `start` followed by `finish`, `relay` or `stream`. A
+    timeout or a lost connection raises nothing: the `Outcome` then has the code -1.
+    """
 
     def __init__(self, connection: fabric.Connection, channel: paramiko.Channel, password: Secret | None) -> None:
         self.channel = channel

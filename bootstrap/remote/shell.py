@@ -1,15 +1,7 @@
 """The shell script that wraps each command that bootstrap runs over ssh as root.
 
 Closing the connection does not end a remote command, and the login user cannot signal a command under sudo. So SCRIPT
-starts the command, and kills it when the script's stdin is closed. Its arguments are:
-
-    INPUT LIMIT COMMAND...
-
-INPUT is the text for the command's stdin, and LIMIT its maximum run time in seconds. If LIMIT is empty, the command
-replaces the script, and reads the connection's stdin itself.
-
-ssh.py passes the arguments either in the `command_line`, or on stdin with `encode_arguments`, which keeps them secret.
-The script prints OUTPUT_START before the command's output, and exits with the command's exit code.
+kills the command when its own stdin is closed.
 """
 
 from __future__ import annotations
@@ -56,6 +48,9 @@ def command_line(arguments: Sequence[str], *, sudo: bool, password: bool) -> str
     """Return the line for the login shell that runs SCRIPT with these arguments.
 
     Without arguments, SCRIPT reads them from stdin. `password` says whether sudo has to read a password first.
+
+    The arguments are `INPUT LIMIT COMMAND...`: the text for the command's stdin, and its maximum run time in seconds.
+    If LIMIT is empty, the command replaces the script, and reads the connection's stdin itself.
     """
     if sudo:
         as_root = SUDO_WITH_PASSWORD if password else SUDO

@@ -1,12 +1,6 @@
 """Run commands as root on a machine over ssh.
 
-Each command runs in the script of shell.py. That script's arguments are the command's input, its time limit, and the
-command. It prints OUTPUT_START once it runs as root.
-
-A `Session` is the ssh channel for one command, and returns an `Outcome` with raw bytes; its code is negative after a
-timeout or a lost connection. `_result` turns that into a `Result` or an error. `command_slot` limits the number of
-parallel commands on a machine. Input and long arguments are sent on stdin (`encode_arguments`), so that they appear in
-no process list or log of sudo.
+Input and long arguments are sent on stdin, so that they appear in no process list or log of sudo.
 """
 
 from __future__ import annotations

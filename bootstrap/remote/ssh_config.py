@@ -1,15 +1,6 @@
 """Read OpenSSH's settings for a host from `ssh -G HOST`, which also evaluates `Include` and `Match exec`.
 
-`ssh -G` expands only some of the tokens and paths; the others are expanded here.
-
-`read_ssh_config` is the entry point. It skips `ssh` if the files have no setting that matters, and uses paramiko's
-parser if `ssh` is missing.
-
-`ConfigFiles.wrapper` writes a file for `ssh -F` that includes the user's and the system's configuration, followed by
-our defaults. As a side effect, it sets these flags of the `ConfigFiles`:
-- `affects_connections`: the files have a setting that matters for a connection.
-- `selective`: some settings apply only to some hosts.
-- `read_twice`: `ssh` makes a second pass over the files, as it does for `Match final`.
+The tokens and paths that it leaves unexpanded are expanded here. Start with `read_ssh_config`.
 """
 
 from __future__ import annotations
