@@ -1,8 +1,6 @@
 """The control groups of a cluster: `<hierarchy>/bootstrap/<cluster>/<name>` in every hierarchy, v1, hybrid or v2.
 
-All processes of a host or service are in its own group, so they can be found and ended without pid files.
-A group has two halves: `outside` contains the processes that supervise a host, `inside` is the root of the host itself.
-Two are needed, because a group of cgroup v2 can contain either processes or groups.
+Each host or service has its own group, so its processes can be found and ended without pid files.
 """
 
 from __future__ import annotations
@@ -67,7 +65,11 @@ def hierarchies() -> list[Hierarchy]:
 
 @dataclass(frozen=True)
 class Group:
-    """The group of one host or service of a cluster, across all hierarchies."""
+    """The group of one host or service of a cluster, across all hierarchies.
+
+    It has two halves, because a group of cgroup v2 can contain either processes or groups. OUTSIDE contains the
+    processes that supervise a host, and INSIDE is the root of the host itself.
+    """
 
     cluster: str
     name: str

@@ -1,10 +1,6 @@
-"""Data disks for the provider `local`, whose hosts are containers that simulate servers on this machine.
+"""Data disks on `local`. Each has a directory, named by its ID, with a record and a sparse file for a loop device.
 
-Like a cloud's data disk, a disk outlives its host and its cluster. Each disk has a directory that is named by its ID,
-such as `db-1.1`, with two files:
-
-- disk.img (`paths.DISK`), a sparse file that a host gets as a loop device.
-- disk.json, the *record*. providers/local/disks.py chooses its content, which this module only stores.
+providers/local/disks.py chooses the record's content.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""The DNS service of a local cluster's LAN. It does no I/O: it gets packets and times, and returns packets to send.
-
-Names and addresses of this LAN are answered here. Others are forwarded to the machine's own resolvers, which may also know
-names of a private network. Single labels are not forwarded: each boot asks for some, and would wait for silent resolvers.
+"""The DNS service of a LAN, without I/O. It answers for the LAN's own names, and forwards others to this machine's
+resolvers, which may also know those of a private network.
 """
 
 from __future__ import annotations
@@ -145,7 +143,10 @@ def _name(packet: bytes) -> str:
 
 
 def _inside(name: str, domain: str, subnet: IPv4Network) -> bool:
-    """Return whether the name is not forwarded: a single label, a name or address of the LAN, or a reserved one."""
+    """Return whether the name is not forwarded: a single label, a name or address of the LAN, or a reserved one.
+
+    Each boot asks for some single labels, and would wait for silent resolvers if they were forwarded.
+    """
     if "." not in name:
         return bool(name)
     if (address := _asked_address(name)) is not None:

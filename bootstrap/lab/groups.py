@@ -1,22 +1,7 @@
-"""Resize the groups of a local cluster. The swarm's leader asks this controller for machines, as it would ask a cloud.
+"""Resize the groups of a local cluster. The leader asks this controller for machines, as it would ask a cloud.
 
-A *group* is the identical hosts of one pool, and a host's *slot* is its number in the group. Groups and hosts are
-stored as JSON files (`records`), and a `Roster` lists the hosts.
-
-The controller is one of the services of the cluster's LAN, because those run all the time. It writes the records
-itself, but starts and deletes hosts in a separate process (`bootstrap.lab.launch`), whose modules need more memory than
-all the services together.
-
-The leader's requests are:
-
-- `groups` returns the sizes by pool, and whether a command holds the cluster's lock (`busy`).
-- `resize` with `pool` and `size` adds slots, and starts their hosts.
-- `terminate` with `instance` removes the host's slot and marks the host as `taken`. It runs on while it is drained.
-- `release` with `instance` deletes such a host.
-- `replace` with `instance` deletes the host, and starts another in its slot.
-
-A *job* is an argument of launch.py. Request threads queue jobs, and the thread in `serve` runs them.
-`at_places` returns a copy of a group with exactly the given slots.
+It runs among the LAN's services, which are always on. Hosts are started and deleted by jobs of launch.py in a separate
+process, whose modules need more memory than all the services together.
 """
 
 from __future__ import annotations

@@ -1,16 +1,7 @@
 """Create and delete the hosts of a local cluster, and run commands on them.
 
-A host is a Debian system in namespaces of this machine, with its own systemd, network, processes, disk and control
-groups. `claim` records it with a free address, `create` makes its disk and settings, and power.py boots it. `discard`
-ends and deletes it. Each step can be repeated after an interruption. `HostRunner` runs commands on it.
-
-A host's *record* is its JSON file. Its *user-data* is the script that it boots with, and its *supervisor* the process
-that starts it and outlives its reboots. `record.group` names its set of identical hosts. These helpers are imported:
-
-- `folder(record)` is the host's directory, and `group(record)` its control group.
-- `switch(record)` is the host's lock, which allows one change at a time.
-- `records.require_lan` returns the record of the cluster's network, or raises BootstrapError.
-- `reach` marks a point at which tests can stop a run.
+`claim` records a host, `create` makes its disk and settings, power.py boots it, and `discard` deletes it. Each step can
+be repeated after an interruption.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
-"""Build the read-only root file systems that hosts share. Each build is kept until its recipe changes.
+"""Build the read-only root file systems that hosts share.
 
-`ensure` returns an image, and builds it if it is missing: mmdebstrap installs a `Recipe`'s packages into a temporary
-directory, `customise` adds our files and masks units, and the directory is renamed. Its name has a digest of the
-recipe, so a changed recipe gets a new image, while existing hosts keep theirs.
+An image's name has a digest of its recipe, so a changed recipe gets a new image, while existing hosts keep theirs.
 """
 
 from __future__ import annotations

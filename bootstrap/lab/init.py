@@ -1,19 +1,7 @@
 """The first process of a local host: it creates the host's namespaces and root file system, then becomes systemd.
 
-A *host* is a container that simulates a server for the provider `local`. The *machine* is the real computer.
-
-This file runs as `python3 -I -S init.py BOOT_JSON` with PID 1 in a new PID namespace. Its mounts are in the host's
-namespaces and end with the host. It imports no other module of bootstrap, so that a boot is fast.
-
-BOOT_JSON is a file that `boot` in power.py writes. The argument `boot` below is its content, with these keys:
-
-- `doors`, the paths of the files `cgroup.procs` through which this process enters the host's control groups.
-- `hostname`, and `namespace`, the path of the host's network namespace.
-- `disk`, the directory on the machine that has the host's files.
-- `image`, the read-only root file system that hosts share.
-- `binds`, further mounts as [source, target, read-only].
-- `memory`, the host's limit in bytes, and `unified`, whether its systemd supports only cgroup v2.
-- `data`, the device number of the host's data disk, if it has one.
+It runs as `python3 -I -S init.py BOOT_JSON` in a new PID namespace, and its mounts end with the host. It imports
+nothing of bootstrap, so that a boot is fast. power.py writes BOOT_JSON, whose content is the argument `boot`.
 """
 
 from __future__ import annotations
@@ -306,7 +294,17 @@ def devices(root: Path) -> None:
 
 
 def main(file: str) -> None:
-    """Prepare the host that `file` describes, and become its systemd."""
+    """Prepare the host that `file` describes, and become its systemd.
+
+    The file has these keys:
+
+    - `doors`: the files `cgroup.procs` through which this process enters the host's control groups.
+    - `hostname`, and `namespace`: the path of the host's network namespace.
+    - `disk`: the directory with the host's files. `image`: the read-only root file system.
+    - `binds`: further mounts as [source, target, read-only].
+    - `memory`: the limit in bytes. `unified`: whether the host's systemd supports only cgroup v2.
+    - `data`: the device number of its data disk, if it has one.
+    """
     os.umask(0o022)
     boot = json.loads(Path(file).read_text())
     root = Path(boot["disk"]) / "root"

@@ -1,16 +1,7 @@
-"""The network of a local cluster: its subnet, its connection to the internet and its services.
+"""Create, check and delete a LAN as a whole.
 
-`create` and `start` add whichever of these parts are missing, `running` checks them, and `destroy` removes them:
-
-1. The *record*, a JSON file with the subnet and the cluster's UID. Stored names call this network the *fabric*.
-2. A network namespace with a bridge for the hosts, and the *cable*, a veth link to this machine (`network.build`).
-3. `ip_forward`, and firewall rules on this machine. One masquerades the hosts' traffic: in an nftables table of ours,
-or else with iptables. If the machine drops forwarded packets, as with Docker, two iptables rules allow ours.
-4. The *services* DHCP, DNS and metadata, in one process. It writes `services.ready` once it listens.
-
-Processes are found and ended by their control groups. A host's *supervisor* is the process that starts it.
-`sysctl.locked` is the lock for what all clusters on this machine share. `reach` marks a point at which tests can stop a
-run.
+Its parts are its record, its namespace with the bridge, this machine's forwarding and firewall rules, and the process
+of its services. `create` and `start` add whichever are missing.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
-"""Start and delete the simulated hosts of a local cluster: `python -m bootstrap.lab.launch CLUSTER JOB…`.
+"""Start and delete the hosts of a local cluster for groups.py: `python -m bootstrap.lab.launch CLUSTER JOB…`.
 
-groups.py runs this when the swarm's leader scales or repairs a group, a set of identical hosts.
-It needs no inventory: the settings come from the group's record, a file in the cluster's folder.
-
-A job is `start:GROUP:NUMBER`, `delete:HOSTNAME:INSTANCE`, or both as `replace:HOSTNAME:INSTANCE:GROUP:NUMBER:DISK`, where
-the ID of the data disk can be empty. A host is only deleted if it still has that instance ID.
-It is safe to repeat a job, or to run it while a `bootstrap` command does the same.
+It needs no inventory. It is safe to repeat a job, or to run it while a command does the same.
 """
 
 from __future__ import annotations
@@ -29,7 +24,11 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _run(cluster: str, job: str) -> bool:
-    """Run one job, and return whether it has succeeded."""
+    """Run one job, and return whether it has succeeded.
+
+    A job is `start:GROUP:NUMBER`, `delete:HOSTNAME:INSTANCE`, or both as `replace:HOSTNAME:INSTANCE:GROUP:NUMBER:DISK`,
+    where the ID of the data disk can be empty. A host is only deleted if it still has that instance ID.
+    """
     verb, name, number_or_instance, *successor = job.split(":")
     try:
         if verb == "start":

@@ -1,11 +1,6 @@
-"""The metadata service of a local cluster's network (its LAN): what a host can read about itself and its cluster.
+"""The metadata service of a LAN. As in a cloud, it identifies a host by its source address.
 
-As in a cloud, it is at 169.254.169.254 and identifies a host by its source address. It consists of route tables
-("trees"); the tests add one for each simulated cloud. http.server is not used, because it imports ssl and email and so
-doubles the memory of each LAN's process.
-
-A `HostRecord` is the JSON file that describes one host. The `Roster` looks up the records and states of the cluster's
-present hosts.
+http.server is not used, because it imports ssl and email, and so doubles the memory of each LAN's process.
 """
 
 from __future__ import annotations

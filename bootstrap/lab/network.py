@@ -1,11 +1,7 @@
-"""The network of a `local` cluster, whose hosts are simulated on this machine, and its simulated partitions.
+"""The links and addresses of a LAN, and its simulated partitions.
 
-The *LAN* is a network namespace with a bridge, which has the gateway's address (`record.gateway`) and the metadata
-address. Each host has a port on the bridge. The *cable* is a veth pair that links the bridge to this machine, whose end
-has the address `record.machine`.
-
-`command.run` raises if a command fails, and `command.attempt` returns its result instead. `reach` marks a point at
-which tests can stop a run.
+The LAN is a network namespace with a bridge, on which each host has a port. The cable is a veth pair that links the
+bridge to this machine.
 """
 
 from __future__ import annotations

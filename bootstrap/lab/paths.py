@@ -1,8 +1,4 @@
-"""Directories, file names and names of network namespaces that the provider `local` uses on this machine.
-
-A *host* is a machine of a local cluster, and the *LAN* (in names: `fabric`) is the cluster's network. Each has a
-network namespace, and a JSON file that describes it, its *record*.
-"""
+"""Directories, file names and names of network namespaces that the provider `local` uses on this machine."""
 
 from __future__ import annotations
 

@@ -1,11 +1,6 @@
 """Start, stop, reboot, pause and disconnect the hosts of the provider `local`.
 
-A host is a simulated machine: systemd in its own namespaces on this computer. Its supervisor (supervisor.sh) connects
-it to the network and runs init.py, which becomes systemd. The supervisor does both again at each reboot.
-
-A `HostRecord` has a host's stored settings. `folder(record)` is the host's directory, and `group(record)` the cgroup
-with its processes and its supervisor. `switch(record)` locks the host against other runs. `reach` marks a point at
-which tests can stop a run.
+At each boot, supervisor.sh connects the host to the LAN and runs init.py.
 """
 
 from __future__ import annotations

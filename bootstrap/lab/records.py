@@ -1,9 +1,6 @@
 """The records of a local cluster: one JSON file for the LAN, for each group and for each host.
 
-Every function takes the cluster's directory (`paths.cluster_dir(cluster)`), because the LAN's services know only
-that.
-
-A group is a set of identical hosts. Each host has a slot, its number in the group, which is also called its place.
+The functions take the cluster's directory, because the LAN's services know only that.
 """
 
 from __future__ import annotations
@@ -84,7 +81,7 @@ class GroupRecord:
 
     @property
     def slots(self) -> tuple[int, ...]:
-        """The numbers of its hosts, starting at 1."""
+        """The numbers of its hosts, starting at 1. They are also called its places."""
         numbers = (number for number in range(1, self.size + len(self.holes) + 1) if number not in self.holes)
         return tuple(numbers)[: self.size]
 

@@ -1,8 +1,4 @@
-"""The present hosts of a cluster and their states, for the services of the LAN.
-
-A host's record is its JSON file in the cluster's directory, and its slot is its number in its group. Its supervisor is
-the process that runs while the host is on.
-"""
+"""The present hosts of a cluster and their states, for the services of the LAN."""
 
 from __future__ import annotations
 

@@ -1,15 +1,7 @@
-"""The process that serves the virtual LAN of a `local` cluster, whose hosts run in namespaces of this machine.
+"""The process that plays a cloud for a LAN: metadata, DHCP, DNS, and the controller of groups.
 
-It plays the part of a cloud: metadata, DHCP, DNS, and a controller that starts and deletes the hosts of scaling groups.
-
-    python -m bootstrap.lab.services CLUSTER_DIR [NETWORK_NAMESPACE]
-
-The process starts in the machine's network namespace, where it opens the sockets for DNS questions to the internet,
-then enters the LAN's namespace. It creates `services.pid` and `services.ready` in the cluster's directory when all
-sockets are bound, and logs to stderr. It ends on SIGTERM, or when the LAN's record is deleted.
-
-The LAN ("fabric" in messages) and each host have a *record*, a file in the cluster's directory, which `Roster` reads.
-An `inside` socket is in the LAN's namespace, an `outside` one in the machine's.
+It opens its `outside` sockets, for DNS questions to the internet, in this machine's network namespace. Then it enters
+the LAN's namespace for the `inside` ones, and writes `services.ready`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""The present state of a host of the `local` provider, read from the kernel: its control group, PID 1 and power.
-
-Such a host is a process tree in its own namespaces on this machine, with systemd as its PID 1. A *supervisor* process
-outside of the host runs it. A `HostRecord` is the host's stored description.
-"""
+"""The present state of a local host, read from the kernel: its control group, PID 1 and power."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Change the kernel settings that local clusters need, and restore them when the last such cluster is deleted.
-
-A *host* is a machine of a local cluster, which runs in namespaces on this machine and shares its kernel. Calls of
-`reach` mark points at which tests interrupt the program.
-"""
+"""Change the kernel settings that local clusters need, and restore them when the last such cluster is deleted."""
 
 from __future__ import annotations
 
