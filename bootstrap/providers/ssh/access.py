@@ -1,9 +1,7 @@
-"""Resolve each host of the inventory to an `SshTarget`: its address, user, keys, known host keys and jump hosts.
+"""Resolve each host of the inventory to an `SshTarget`.
 
 A setting that is written in the inventory wins. Otherwise OpenSSH's configuration decides, as for `ssh HOST`, and the
-inventory's defaults come last. `read_ssh_config` returns that configuration as a `HostConfig`, by running `ssh -G`.
-
-A target's `pins` is the known_hosts file that gets the key of a new host, or None if unknown keys are refused.
+inventory's defaults come last.
 """
 
 from __future__ import annotations

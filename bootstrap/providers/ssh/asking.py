@@ -1,11 +1,4 @@
-"""Reads the state of hosts over SSH, and skips those whose state is known or that did not respond a moment ago.
-
-A `HostState` describes one host. *Asking* the host returns a copy with its state in `facts`. If the host did not
-respond, `facts` is None and `error` says why.
-
-The *control object* is the JSON document that identifies the swarm and has a record for each machine. A *removed* host
-still has a record there, but is not in the inventory any more.
-"""
+"""Asks hosts for their facts over SSH, and skips those whose state is known or that did not respond a moment ago."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""Handles changed settings on an SSH host that is already in the swarm. Other providers replace their machines instead.
+"""Handles the changed settings that another run of the boot script cannot apply to a host in the swarm.
 
-`up` runs the host's setup script again, but that cannot apply every change. `write_removals` deletes the files of
-removed settings, and `describe_leftovers` tells the user about the changes that need manual work.
+Other providers replace their machines instead.
 """
 
 from __future__ import annotations

@@ -1,19 +1,6 @@
 """Create, update and delete the control object of the provider `ssh`, as one resource of a plan.
 
-`up` compares `wanted_control` with `existing_control`, and calls `create` or `update` if they differ. `down` and
-`eject` (which removes bootstrap but keeps the swarm) call `delete`. store.py does the reading and writing.
-
-The *control object* is the JSON document that identifies the swarm and has the nodes' settings. It also has a *record*
-for each machine, because there is no cloud that lists them. The *founder* is the host that will create the swarm.
-
-`fleet` gives access to all hosts. `fleet.inspect()` reads their state, `fleet.state` is the last such reading, and
-`fleet.forget()` makes the next inspection read it again. In that state:
-
-- `host.facts` is what a host has reported, or None if it did not respond. `host.reported` raises in that case.
-- `host.entry` is its entry in the inventory, or None if it was removed there. `host.listed` raises in that case.
-- `facts.identity` is not empty while the host belongs to a cluster.
-- `facts.swarm` is the ID of a swarm that bootstrap does not manage yet, "worker" if the host does not know that ID, or
-  "". With `cluster.foreign == ADOPT`, the cluster takes over that swarm instead of creating one.
+It has a record for each machine, because there is no cloud that lists them.
 """
 
 from __future__ import annotations

@@ -1,15 +1,6 @@
 """`doctor` on ssh: check whether the hosts can become a cluster. Nothing is changed.
 
-core/doctor checks the clocks and the connections between the hosts, as for the nodes of an existing cluster.
-
-`Fleet` has the SSH connections, and `fleet.inspect()` returns a `HostState` for each host:
-
-- `facts` is what the host has reported, or None if it did not respond. `reported` is the same, but raises instead.
-- `entry` is the host's block in the inventory, or None if it was removed from there.
-- `facts.identity` is empty until `up` has prepared the host.
-
-`exists(state.control)` means that the cluster was created already. The imported `find_` functions that get `facts`
-return (what, fix) for a problem, or None.
+core/doctor checks their clocks and connections, as for the nodes of an existing cluster.
 """
 
 from __future__ import annotations

@@ -1,15 +1,4 @@
-"""A host whose node cannot work: it lacks its address or its disk, as after a reboot, or it is in another swarm.
-
-A host's *identity* is the file in which `up` has recorded its cluster and its addresses. Its `data_path` is its address
-for overlay networks, if that differs from the one that it advertises.
-
-`host.facts` is what a host has reported, or None if it did not respond; `host.reported` is the same, but raises
-instead. `host.entry` is its entry in the inventory, or None if it was removed there; `host.listed` is the same, but
-raises instead.
-
-A `Fault` has a word for tables, a sentence and a fix. `silent` means that the node cannot respond, `alone` that it is
-cut off from all others, and `waits` that it returns by itself once the address or disk is back.
-"""
+"""A host whose node cannot work: it lacks its address or its disk, as after a reboot, or it is in another swarm."""
 
 from __future__ import annotations
 

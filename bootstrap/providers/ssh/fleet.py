@@ -1,17 +1,7 @@
 """The SSH connections to the hosts of one cluster, and the hosts' cached state. Each command has one `Fleet`.
 
-An *inspection* reads the state (`Facts`) of each host, and combines the answers into a `FleetState`. `host.facts` is
-None if a host did not respond. The *control object* is the JSON document that identifies the swarm and lists its
-machines. Each host has a copy.
-
-Inspections are slow, so three things are cached:
-
-- `StateCache` keeps the last `FleetState` for a second, or for a whole `one_pass` block (a *pass*). `forget` drops it.
-- `HostAsker` does the asking. For a while, it skips the hosts that did not respond (*silence*), and can reuse the
-  answers of workers on which no command has run since (*untouched* workers).
-- While the hosts are asked, the first manager is also asked for the state of the swarm. That `SwarmQuery` is (host,
-  status), and the manager's report arrives in the background, in `status.document`. `member_runner` and `take_control`
-  reuse the report until a change makes it outdated.
+An inspection asks each host for its facts, and one manager for the state of the swarm. That is slow, so the answers are
+reused until a change makes them outdated.
 """
 
 from __future__ import annotations

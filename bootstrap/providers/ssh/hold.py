@@ -1,7 +1,6 @@
-"""HOLD, the script that holds the operator lock on one manager, and the parser of its first answer.
+"""HOLD, the script that takes the operator lock on one manager and reads its facts in the same exchange.
 
-The script takes the lock and then reads the state of its host, so that both need only one exchange. It ends with its
-connection, or after a minute without a heartbeat, for example when a laptop was closed.
+It ends with its connection, or after a minute without a heartbeat, for example when a laptop was closed.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""A host as a plan has found it, and its removal from the cluster. wanted_host.py adds hosts.
-
-`fleet` has the connections to all hosts, and `fleet.work` the state that the steps of this run share.
-`seen.facts` is the host's report, or None if it did not respond; `seen.reported` is the same, but raises instead.
-`seen.entry` is None if the host was removed from the inventory. A host has an `identity` file from the start of its
-preparation, and an `applied` digest once that has succeeded.
-
-The *control object* is the JSON document that identifies the swarm and has a *record* for each host. `reach` marks a
-point at which tests can stop a run.
-"""
+"""A host as a plan has found it, and its removal from the cluster. wanted_host.py adds hosts."""
 
 from __future__ import annotations
 

@@ -1,22 +1,6 @@
-"""Describe each SSH host twice for a plan: as the inventory wants it (`WantedHost`), and as it is (`SshHost`).
+"""Describe each host twice for a plan: as the inventory wants it, and as it is.
 
-To *prepare* a host is to run the boot script on it, which installs Docker and bootstrap's agent. If the two
-descriptions differ, `up` prepares the host again where necessary, and joins it to the swarm.
-
-- `fleet` gives access to all hosts. `record` is the host's entry in the cluster's stored list of machines.
-- `host.entry` is the host's block in the inventory, or None if it was removed there.
-- `host.facts` is what the host has reported, or None if it did not respond. `host.reported` is the same, but raises
-  instead.
-
-These fields of the facts matter here:
-
-    applied   the digest of the settings with which the host was prepared
-    identity  the content of the file that names its cluster, pool, zone and address
-    agent     the configuration of its agent
-    engine    the `docker info` of an engine that was there before bootstrap; empty once the host is prepared
-    runs      whether its engine is running
-    busy      whether that earlier engine has running or paused containers, or is in a swarm
-    progress  how far its first boot has come; "joined" at the end
+If the two differ, `up` prepares the host again where necessary, and joins it to the swarm.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Joins a prepared host to the swarm, and labels its node.
-
-This runs in the command line, as during `up`. It fetches an *invitation* from a manager, and passes it to our agent on
-the host, which joins with it. An invitation has the join token, the list of nodes, and the *control object*: the JSON
-document that identifies the swarm. A *seat* in the control object is a machine's permission to join as a manager.
-"""
+"""Joins a prepared host to the swarm with an invitation from a manager, and labels its node."""
 
 from __future__ import annotations
 

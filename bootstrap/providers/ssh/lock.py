@@ -1,17 +1,7 @@
-"""The operator lock of the provider `ssh`, which lets one command (a *run*) at a time change the cluster.
+"""The operator lock of the provider `ssh`.
 
-A run starts the script HOLD (hold.py) on each manager's host. The script takes a file lock, reports the state of its
-host (the *facts*), and keeps the lock for as long as it gets heartbeats. A run needs the locks of a majority of the
-managers. `locked` makes attempts until one succeeds. Each attempt is a `Locks` object:
-
-1. It inspects all hosts, calling `_lock_and_read` for each. A manager is then in `_held`, or in `_busy` if another run
-   has locked it.
-2. `_retry_busy` tries the busy managers again, or gives up. Every manager that responds must be locked in the end.
-3. A thread for each manager sends heartbeats until `release`.
-
-The `fleet` connects to the inventory's hosts, and caches their state: `inspect` returns it, `one_pass` reuses it within
-a block, and `forget` discards it. `host.facts` is None if a host did not respond, and `host.entry` is None if the host
-was removed from the inventory.
+A run starts the script of hold.py on each manager, and keeps it alive with heartbeats. It must lock every manager that
+responds, and these must be a majority.
 """
 
 from __future__ import annotations

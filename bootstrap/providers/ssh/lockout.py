@@ -1,18 +1,8 @@
 """Keep Docker's bridges from cutting off the SSH connection to a host.
 
-The *client* is the address from which that connection comes. If the range of a bridge contains the client, the host
-sends its replies to that bridge. There are two defences:
-
-- `list_clients` returns the addresses that the host's agent must exclude from the engine's address pools.
-- `find_lockout` finds a range that cannot be avoided in that way, such as `bip`, so that `up` can refuse it.
-
-`settings` is the inventory's `docker.daemon`. `Facts` is the state of the host, as it was read over SSH:
-
-- `client_route` has the words of the host's route to the `client`, as `ip route` prints them.
-- `clients` are the addresses that earlier runs have recorded on the host for exclusion.
-- `daemon` is its daemon.json and `engine` its `docker info`; both are empty once `up` has prepared the host.
-- `agent["daemon"]` has the settings that the inventory has added since then.
-- `runs` is true if the engine runs, and `progress` is "joined" once the host has joined the swarm.
+If a bridge's range contains the client's address, the host sends its replies to that bridge. So the client is excluded
+from the engine's address pools, and other such ranges are refused. `settings` is always the inventory's
+`docker.daemon`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Give the hosts' port filters their *peers*: the public addresses that may reach the swarm's ports.
+"""Give the hosts' port filters their peers.
 
-A host gets its first peers with its invitation, and its agent learns changes by itself within a minute. These functions
-are for what cannot wait that long, or what no agent can know. `facts.peers` is empty while a host has no filter.
+A host gets the first ones with its invitation, and its agent learns changes within a minute. These functions are for
+what cannot wait that long, or what no agent can know.
 """
 
 from __future__ import annotations

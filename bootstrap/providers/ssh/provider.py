@@ -1,16 +1,4 @@
-"""The provider for existing hosts that are reached by SSH. It implements the protocols in providers/base.py.
-
-`Fleet` has the connections to the hosts. `fleet.inspect()` asks all hosts and returns a `FleetState`, `fleet.state` is
-the cached result, and `fleet.forget()` makes the next inspection ask again. In that state:
-
-- `host.facts` is what the host has reported. It is None if the host does not respond; `host.error` then says why.
-- `host.entry` is the host's entry in the inventory. It is None if the cluster still has a host that was removed there.
-- `state.control` is the *control object*, the JSON document that identifies the swarm. It has a `HostRecord` for each
-  host of the cluster, under the machine ID that `state.machine(host)` returns.
-
-A plan is the difference between `desired` and `existing`. Both return a resource for the control object, and one for
-each host: see host_plan.py.
-"""
+"""The provider for existing hosts that are reached by SSH. It implements the protocols in providers/base.py."""
 
 from __future__ import annotations
 

@@ -1,20 +1,4 @@
-"""Check an SSH host before `up` changes it: its cluster, its engine's settings, and an address for the swarm.
-
-Each `check_` function raises BootstrapError for the first host that fails. `host.facts` is what a host has reported, or
-None if it did not respond; `host.reported` is the same, but raises instead. `host.entry` is its entry in the inventory,
-or None if it was removed there; `host.listed` is the same, but raises instead. In the facts:
-
-- `identity` is the file in which `up` has recorded the host's cluster, UID, role and addresses; it is empty before
-  that.
-- `control` is the host's copy of the JSON record that describes its cluster, and `machine` its /etc/machine-id.
-- `progress` is "joined" for a member of the cluster's swarm.
-- `swarm` and `foreign_role` describe a swarm that bootstrap does not manage, and are "" without one.
-- `engine` is the output of `docker info`, and `daemon` the host's daemon.json.
-- `addresses` and `bridges` are its IPv4 addresses with prefix lengths, on ordinary links and on bridges of its own.
-
-`cluster.foreign` is ADOPT with `--adopt`, and TAKE_OUT with `--leave-foreign`. The *UID* distinguishes clusters of the
-same name.
-"""
+"""Check a host before `up` changes it: its cluster, its engine's settings, and an address for the swarm."""
 
 from __future__ import annotations
 

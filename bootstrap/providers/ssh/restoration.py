@@ -1,19 +1,6 @@
-"""Restore a backup of the swarm on the SSH hosts of the inventory.
-
-The *control object* is the JSON document that identifies the swarm. On ssh it is kept in the swarm itself, with copies
-on the hosts. So it is lost with the managers, and is written again here. Its *epoch* increases with each new swarm, so
-that a host can tell that its own state is obsolete.
+"""Restore a backup of the swarm on ssh, where the control object is lost with the managers and is written again.
 
 `recover --from` calls `begin` before the managers restore the backup, and `admit_workers` afterwards.
-
-`fleet.inspect()` returns the state of all hosts:
-
-- `host.facts` is what a host has reported, or None if it did not respond. `host.reported` raises instead.
-- `host.entry` is the host's block in the inventory, or None if it was removed from there.
-- `host.facts.identity` is set while the host belongs to a cluster.
-- `state.keeper` is the host with the newest copy of the control object, `state.control`. The keeper's `index` is 0
-  unless that copy comes from a swarm.
-- `state.machines` has the control object's record of each host, by machine ID. `state.machine(host)` returns that ID.
 """
 
 from __future__ import annotations

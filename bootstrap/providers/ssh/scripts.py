@@ -1,10 +1,7 @@
-"""Shell scripts that run on an SSH host as root: prepare it for the cluster, and remove bootstrap from it.
+"""Shell scripts that prepare a host for the cluster, and remove bootstrap from it.
 
-Each script runs as `sh -c SCRIPT sh ARGUMENTS…`, and the comment above it describes its arguments.
-
-A host's *identity* is the JSON file that says which machine of which cluster it is. The *control object* is the JSON
-document that identifies the cluster's swarm; hosts keep a copy below /var/lib/bootstrap. The agent is bootstrap's
-program on the host, and its command `give-back` restores the engine's original configuration.
+Each runs as root with `sh -c SCRIPT sh ARGUMENTS…`. The agent's verb `give-back` restores the engine's original
+configuration.
 """
 
 from bootstrap.providers.ssh.paths import APPLIED, IDENTITY

@@ -1,14 +1,4 @@
-"""What the provider `ssh` knows about its hosts and their cluster, as immutable values.
-
-The package `probe` reads the `Facts` of each host over SSH. A `HostState` adds what the inventory says about the host,
-and `combine` joins all hosts into a `FleetState`.
-
-- A host is *prepared* once bootstrap's boot script has run on it.
-- Its *identity* is a file that says which machine of which cluster it is.
-- The *control object* is the JSON document that identifies the swarm and has a *record* for each machine. Hosts keep
-  copies of it, and the *keeper* is the host with the newest copy.
-- The *lock* lets only one command at a time change the cluster.
-"""
+"""What the provider `ssh` knows about its hosts and their cluster, as immutable values."""
 
 from __future__ import annotations
 
@@ -28,7 +18,11 @@ from bootstrap.providers.base import SshTarget
 
 @dataclass(frozen=True)
 class Facts:
-    """The state of one host, as it was read over SSH."""
+    """The state of one host, as it was read over SSH.
+
+    A host is prepared once the boot script, which installs Docker and the agent, has succeeded on it. It has an
+    `identity` from the start of its preparation until it leaves the cluster.
+    """
 
     machine: str  # its machine ID
     hostname: str = ""

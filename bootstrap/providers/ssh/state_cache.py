@@ -1,11 +1,4 @@
-"""Cache the state of the SSH hosts for fleet.py, and decide when it can be reused.
-
-An *inspection* reads the state of all hosts, which is slow. The caller checks `is_recent`, calls `refresh` if that is
-false, and calls `forget` after it has changed something. A result is reused for STATE_TTL seconds.
-
-A *pass* is a block of code, such as the making of a plan, that should inspect the hosts only once. After
-`keep_for_pass`, the state is reused whatever its age, until the pass ends or `forget` is called.
-"""
+"""Cache the result of the last inspection of the hosts, and decide when it can be reused."""
 
 from __future__ import annotations
 
@@ -59,7 +52,11 @@ class StateCache:
 
     @contextmanager
     def one_pass(self) -> Iterator[None]:
-        """Open a pass while the block runs. Passes can be nested."""
+        """Open a pass while the block runs. Passes can be nested.
+
+        A pass, such as the making of a plan, inspects the hosts only once. After `keep_for_pass`, the state is reused
+        whatever its age, until the pass ends or `forget` is called.
+        """
         self._passes += 1
         try:
             yield

@@ -1,16 +1,7 @@
-"""Read and write the control object and the audit trail for the provider ssh, which keeps both on the hosts.
+"""Read and write the control object and the audit trail, which the provider `ssh` keeps on the hosts.
 
-The *control object* is the JSON document that identifies the swarm. Its version is a *generation*. Each host has a
-copy, and the *keeper* is the host with the newest one. `keeper.reported` is what that host has said about its copy, and
-shows where a write must go:
-
-- Before the swarm exists, the object is in files `control.N.json` on the *founder*, the host that will create the
-  swarm. `reported.founding` is the highest N, and `reported.index` is 0. A write creates the next file.
-- Afterwards, the object is stored in the swarm, and `reported.index` is its version there. A write goes to the agent of
-  a manager.
-
-The `Fleet` has the connections to the hosts. `fleet.inspect` asks all hosts for their state, and `fleet.state` is the
-last known one. `fleet.record_control` updates that state after our own write, and `fleet.forget` marks it as outdated.
+Before the swarm exists, each write creates the next `control.N.json` on the founder. Afterwards, the object is in the
+swarm, and a write goes to a manager's agent.
 """
 
 from __future__ import annotations

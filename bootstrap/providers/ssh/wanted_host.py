@@ -1,27 +1,7 @@
-"""Prepare an existing SSH host, and join it to the swarm.
+"""Prepare a host, and join it to the swarm. Both can be repeated.
 
-To *prepare* a host is to run on it the boot script of a cloud's machines, which sets up the engine and bootstrap's
-agent. If `up` finds that a host differs from its `WantedHost`, it calls `create`, which can be repeated. Hosts are
-created in parallel threads. One manager, the *founder*, creates the swarm, and the others wait for it before they join.
-
-The *control object* is the JSON document that identifies the swarm and has a *record* for each host. Its phase is EMPTY
-or CLAIMED until the swarm exists, and then FORMED. A variable `machine` is the host's /etc/machine-id.
-
-From the base class `SshHost`, a host has:
-
-- `settings`: the digest of its settings in the inventory.
-- `seen.reported`: the host's state when the plan was made.
-  - `applied` is the `settings` of its last successful preparation, or "" if it is not prepared.
-  - `identity` is the content of the file that `_identity` describes, as the last preparation has written it.
-  - `runs` says whether its engine runs, and `progress` is "joined" once the host has joined.
-  - `swarm` is set if it is in a swarm that bootstrap does not manage.
-  - `unmounted` lists the mount points for which its engine waits.
-- `fleet`: the connections to all hosts, and their last known `state`. After `forget`, the next inspection of the hosts
-  asks them again; with `workers=False`, it may reuse the answers of workers on which no command has run since.
-- `fleet.work`, which the threads share: the names of the hosts that this run has removed (`left`), the machine IDs of
-  those that it has `begun` to prepare, and the event `founded`, which is set when the founder's attempt has ended.
-
-`reach` marks a point at which tests can stop a run.
+Hosts are handled in parallel threads, and the others wait for the founder before they join. A variable `machine` is a
+host's /etc/machine-id.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The probe: one shell script that reads the `Facts` of a host. It works on a host that is not prepared yet.
+"""The probe: one shell script that reads the `Facts` of a host, even of one that is not prepared yet.
 
-Each module of this package has the script's fragments for one subject, beside the parsers of their output.
+Each module has the script's fragments for one subject, beside the parsers of their output.
 """
 
 from __future__ import annotations

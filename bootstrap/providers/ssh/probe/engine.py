@@ -1,9 +1,4 @@
-"""The parts of the ssh probe that inspect the Docker engine: shell fragments, each followed by its parser.
-
-The probe is one shell script, joined from such fragments, that reads the state of a host. Later fragments use the
-variables of earlier ones. A fragment prints lines of the form `WORD REST`: `output.words` has them by their first word,
-and `output.json_after(WORD)` parses the rest, or returns {}. `fill` replaces each `@NAME@` in a fragment.
-"""
+"""The probe's fragments about the Docker engine, each followed by the parser of its output."""
 
 from __future__ import annotations
 

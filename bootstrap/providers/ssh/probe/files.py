@@ -1,10 +1,4 @@
-"""The part of the probe script that prints bootstrap's files on a host, and the parsers of those files.
-
-The *probe* is the shell script that reads a host's state over SSH. `Output.files` has the printed files by path.
-
-The *control object* is the JSON document that identifies the swarm. Before the swarm exists, the host that creates it
-writes each new version to a `control.N.json`. Afterwards, each host keeps a copy in `copy.json`.
-"""
+"""The probe's fragment that prints bootstrap's files on a host, and the parsers of those files."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The probe's fragments about addresses and bridges, each followed by the parser of its output.
-
-The *client* is the address from which the SSH connection comes. A bridge whose range contains it cuts the connection.
-"""
+"""The probe's fragments about addresses and bridges, each followed by the parser of its output."""
 
 from __future__ import annotations
 

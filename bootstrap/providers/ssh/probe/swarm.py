@@ -1,8 +1,4 @@
-"""Shell fragments that read the engine's swarm directory, each followed by the parser of its output.
-
-They are parts of the *probe*, one script that reads a host's state over SSH. `fill` replaces `@NAME@` in a fragment.
-In the script's `Output`, `words` has the rest of each printed line by its first word, and `files` has the text of the
-files that another fragment prints, by path.
+"""The probe's fragments about the engine's swarm directory, each followed by the parser of its output.
 
 The file ROOT exists only if the engine's data is not in /var/lib/docker, and names the other place.
 """

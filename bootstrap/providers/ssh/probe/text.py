@@ -1,9 +1,4 @@
-"""Build the parts of the probe script, and parse what it prints.
-
-The *probe* is the shell script that reads a host's state over SSH. The other modules of this package contribute
-*fragments* of it. The script prints two kinds of lines: `PATH:TEXT` for a line of a file, and `WORD REST` for anything
-else. For example, `/proc/uptime:12.5 40.1` becomes `files["/proc/uptime"] == "12.5 40.1"`.
-"""
+"""Fill in the probe's fragments, and split what the probe prints into files and words."""
 
 from __future__ import annotations
 
