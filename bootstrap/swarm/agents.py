@@ -1,14 +1,6 @@
-"""Plan the upgrade of the agent, bootstrap's program on each node, and refuse work that needs this version to run there.
+"""Plan the upgrade of the agents, and refuse work that needs this version of them to run.
 
-`up` replaces older agents in place, and restarts nothing except the agent's own service. It compares the two lists of
-`outdated_agents`, and calls `NodeAgent.update` for each node.
-
-Each call runs this release's agent, whichever is installed (remote/agent.py). But only a manager's running agent has the
-nodes' reports, and only the leader's loops complete rescheduling and work on data. A command that depends on these asks
-`require_same_agents` before it changes anything. `up` never does, because it is the cure.
-
-A `View` is a manager's report of the swarm; a `Silence` means that no manager with a quorum has answered. An `Agent`
-runs commands of the agent on one node, whose name is its `where`.
+`up` replaces older agents in place, and restarts only the agent's own service.
 """
 
 from __future__ import annotations
@@ -127,7 +119,12 @@ def check_agents(cluster: Cluster, view: View, besides: str = "") -> BootstrapEr
 
 
 def require_same_agents(cluster: Cluster, view: View, besides: str = "") -> None:
-    """Raise the error of `check_agents`, if there is one."""
+    """Raise the error of `check_agents`, if there is one.
+
+    Each call runs this release's agent anyway. But only a manager's resident agent has the nodes' reports, and only the
+    leader's loops complete rescheduling and work on data. A command that depends on these calls this function before it
+    changes anything. `up` never does, because it is the cure.
+    """
     if error := check_agents(cluster, view, besides):
         raise error
 

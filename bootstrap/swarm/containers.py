@@ -1,15 +1,7 @@
 """Confirm on a node's own machine that its containers have ended, and stop them there if swarm cannot.
 
-The managers learn of containers from the reports that each node's agent sends them. A node is *silent* if these reports
-do not arrive. The command line then runs `docker ps` on its machine, which needs neither a running agent nor the port
-of the reports. A drain has two steps:
-
-1. `call_drain` drains the node through a manager. The answer, an `Emptied`, has `unconfirmed` if the manager could not
-   see the containers end, and `down` if swarm cannot reach the node. DOWN is an answer with both.
-2. If `unconfirmed` is set (`is_incomplete`), the caller continues with `LastTasks.end`.
-
-The errors of step 2 have three codes: `unreached` if the machine does not respond, `unconfirmed` if it responds but its
-engine does not, and `drain_timeout` if a container still runs. A `View` is one manager's report of the swarm.
+This is for a silent node, whose reports do not reach the managers. A drain begins with `call_drain`, and continues with
+`LastTasks.end` if its answer `is_incomplete`.
 """
 
 from __future__ import annotations
@@ -110,7 +102,11 @@ class SilentNode(NamedTuple):
 
 
 class LastTasks(NamedTuple):
-    """The tasks that a manager's drain may have left on a machine. The whole drain has `timeout` seconds."""
+    """The tasks that a manager's drain may have left on a machine. The whole drain has `timeout` seconds.
+
+    Its errors have three codes: `unreached` if the machine does not respond, `unconfirmed` if only its engine does not,
+    and `drain_timeout` if a container still runs.
+    """
 
     node: SilentNode
     view: View
@@ -139,7 +135,7 @@ class LastTasks(NamedTuple):
     def end_or_warn(self, answer: Emptied = DOWN, began: float | None = None) -> BootstrapError | None:
         """Run `end` before the machine is deleted. Returns None if that succeeds.
 
-        An error with one of the three codes of this module is printed as a warning and returned, because a broken
+        An error with one of the three codes of this class is printed as a warning and returned, because a broken
         machine must remain replaceable. Other errors, such as a manager's, are raised, and the machine stays.
         """
         try:

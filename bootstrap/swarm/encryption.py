@@ -1,7 +1,6 @@
 """Decide which overlay networks are encrypted, and describe `ingress` as a resource of a plan.
 
-In a cluster that *encrypts by default* (`Cluster.encrypts`), each new overlay network is encrypted. Docker cannot change
-a network, so one that is in use stays as it is.
+Docker cannot change a network, so one that is in use stays as it is.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
 """Detect that a plan replaces a manager, and describe that replacement: the new one joins before the old one leaves.
 
-`control` is the cluster's stored record, or None before the first `up`. It limits the number of managers, and allows
-one more while its key `surge` has a `Replacement`, which names the old manager. If the planner finds managers that join
-and others that leave, it passes the result of `begin_replacement` to `Provider.desired`.
-
-A machine appears in two forms: as a plan's `Resource` of the kind `host`, and as an `Instance` that the provider lists.
-`Leaving` has both for a machine that will be deleted; its `instance` is None if the provider does not list it.
+The control object allows one more manager while its `surge` names the old one.
 """
 
 from __future__ import annotations

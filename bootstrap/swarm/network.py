@@ -1,4 +1,4 @@
-"""The inventory's overlay networks as resources of a plan. A `View` is a manager's report of the swarm."""
+"""The inventory's overlay networks as resources of a plan."""
 
 from __future__ import annotations
 

@@ -1,16 +1,6 @@
 """Plan and carry out the removal of nodes from the swarm, managers one at a time.
 
-When a plan is going to delete machines, `leaving_machines` finds them, and `leaving_nodes` returns a `Node` resource
-for each of their swarm nodes. Applying the plan calls `Node.delete`. A plan deletes a resource before the resources
-that it `depends` on (also called its `after`). So a node is removed before its machine, which is a resource of the kind
-`host`.
-
-The agent, bootstrap's program on a manager, carries out each removal. Its *guard* refuses a removal that endangers the
-quorum, with the error code "guard". A `View` is that manager's report of the swarm, and `view.where` is its hostname.
-In the report, a node's `instance` is the ID of its machine.
-
-The manager cannot see the containers of a node that is down or sends no reports. `LastTasks` then connects to the
-node's own machine, and waits for the containers to end, or stops them. `say` prints a line for the user.
+A plan deletes a resource before those that it `depends` on, so a node is removed before its machine.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Ask a manager about the tasks of nodes that go out of service, and let it reschedule and spread tasks.
-
-This runs in the command line. A `View` is one manager's report of the swarm. `verbs` has the agent's commands.
-"""
+"""Ask a manager about the tasks of nodes that go out of service, and let it reschedule and spread tasks."""
 
 from __future__ import annotations
 

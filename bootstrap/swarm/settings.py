@@ -1,12 +1,6 @@
 """The settings that `up` changes in a running swarm: the swarm's options, then the settings of each engine.
 
-Each class is a resource of the plan: `changed_options` and `changed_settings` return the wanted and the existing ones,
-and applying their difference calls `update`. `NodeSettings` restarts an engine, one node after the other.
-`AgentSettings` is for changes that need no restart. A resource's `depends` has the keys of the resources that are
-applied before it, such as `stack/shop`.
-
-A `View` is a manager's report of the swarm. Each engine publishes its present settings in a label, which that report
-has as JSON in `node["daemon"]`. An `Agent` runs commands of bootstrap's agent on one node.
+Each engine publishes its present settings in a label.
 """
 
 from __future__ import annotations

@@ -1,14 +1,6 @@
-"""Read the state of the swarm from one manager. If it does not respond at once, all managers are asked.
+"""Read the state of the swarm from one manager, with `observe`. If it does not respond at once, all are asked.
 
-The result is a `View` if a manager with a quorum responds, and otherwise a `Silence`, which has each manager's reason.
-
-`observe` is the entry point. It divides the managers into *lots*: groups that are asked one after another, each in
-parallel. `first_answer` runs that search.
-
-An `Instance` is a machine as the provider lists it. Its `fault` is None unless the provider knows of one: with `silent`
-the machine cannot respond, with `alone` it is cut off from the other machines, and with `slow` it has not finished a
-command in time. The control object (`control`), the cluster's record outside the swarm, *publishes* the managers and
-the ID of the swarm. An `Agent` calls bootstrap's program on one node, and its `where` is that node's hostname.
+The managers are divided into lots, which are asked one after another, each in parallel.
 """
 
 from __future__ import annotations
