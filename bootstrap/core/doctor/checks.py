@@ -1,9 +1,6 @@
-"""The checks of `doctor`: this machine, the cluster, and every host that is or will become a node. Nothing is changed.
+"""The checks of `doctor`: this machine, the cluster, and every host that is or will become a node.
 
-Each check yields findings, made by `ok`, `warn` or `fail` from (ID of the check, what, fix, hostname); `ok` has no fix.
-Scripts can rely on the IDs. The hosts are examined by the *probe*, a script in the folder `probe` that runs on each of
-them and answers with JSON. `document` is the cluster's status, as `bootstrap status` reports it. `view` is a manager's
-report of the swarm, or `Silence` if there is none.
+Nothing is changed. Scripts can rely on the IDs of the findings.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""The checks of `doctor` for whether the hosts forward packets from and to their containers.
-
-The nodes run the script agent/reports/packets.py, which answers two requests:
-
-- {"peers": [(address, port), ...]}: `answered` says whether a container's packets to these peers get an answer. It is
-  missing if that is unknown.
-- {"connect": [(address, port), ...]}: `accepted` lists those that have accepted a connection from the host.
-
-"This machine" is the one on which the command line runs.
-"""
+"""The checks of `doctor` for whether the hosts forward packets from and to their containers."""
 
 from __future__ import annotations
 
@@ -119,6 +110,11 @@ class ContainerChecks:
         return {port for _, port in answer.get("accepted", ())}
 
     def _ask(self, machine: Instance, **request: object) -> Mapping[str, Any]:
-        """Run the script on the machine, and return its answer; {} without one."""
+        """Run the script on the machine, and return its answer; {} without one.
+
+        The request has (address, port) pairs. For `peers`, `answered` says whether a container's packets get an answer,
+        and is missing if that is unknown. For `connect`, `accepted` lists the pairs that have accepted a connection
+        from the host.
+        """
         answers = ask_again([machine], self.provider.runner, {machine.hostname: request}, SCRIPT)
         return answers.get(machine.hostname, {})

@@ -1,13 +1,5 @@
-"""Test whether the swarm's ports are open between hosts that join over SSH and the other nodes.
-
-`up` uses these tests of `doctor`: `check_new_ports` for new hosts, `require_raft_port` if a host fails to join, and
-`require_encryption` before a host or a network depends on it.
-
-A *probe* is a script that runs on each machine, and tries to connect to the others. `Nodes` has the probes of one test,
-and its `responses` are the (hostname, answer) of the machines that answered. An answer has these keys, among others:
-
-    listening  the ports on which the machine listens
-    tcp        by peer and port, why the connection has failed, or "": {"m1": {"2377": ""}}
+"""The tests of `doctor` with which `up` checks the ports and the encryption between joining
+hosts and the other nodes.
 """
 
 from __future__ import annotations

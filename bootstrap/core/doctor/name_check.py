@@ -1,12 +1,6 @@
 """The check of `doctor` that containers find the services on other nodes by name.
 
-Engines pass these names to each other by gossip. After a disconnect, an engine can lack some of them for good.
-
-`doctor` runs a script, the *probe*, on the nodes. This check sends it two requests:
-
-- {"look_up": tasks} resolves the name of each task from inside a local container. The answer has the tasks that were
-  not resolved under `missing`, which is None or absent if the node could not try.
-- {"tasks": True} lists the node's running tasks under `tasks`.
+Engines pass these names to each other by gossip. After a disconnect, an engine can lack some of them permanently.
 """
 
 from __future__ import annotations

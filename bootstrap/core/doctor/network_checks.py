@@ -1,17 +1,6 @@
-"""The network checks of `bootstrap doctor`. Each check yields findings: ok, a warning or a failure.
+"""The checks of `doctor` that judge the connections between the machines, from their probes' answers.
 
-A *probe* has run on every machine, and has exchanged packets with the others, its *peers*. `nodes.responses` has the
-(hostname, answer) of each probe that responded. The *data path* carries the overlay networks. An answer has:
-
-    tcp          {peer: {port: why this node cannot reach it, or ""}}
-    udp          {"PEER:PORT": the size of the largest packet that has arrived from the peer}, or None
-    sources      {peer: the address from which its packets came}
-    esp          {peer: whether its ESP packets arrive}
-    mtu, ingress_mtu, data_path  the MTUs of the machine and of the ingress network, and the data path's address
-
-`probe.missed` are the peers that may not have listened at the same time. `nodes.with_fault` are the machines with a
-known fault, which explains their failures. `nodes.new` are the hostnames of machines that are about to join, if only
-their connections are tested. Such a machine has the state `pending`.
+`main` in `probe/__main__.py` describes an answer.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""The checks of `bootstrap doctor` that judge each node. CHECKS lists all checks of the nodes in their order.
-
-Before they run, a *probe* (a script) has run on each machine and returned an *answer*. `nodes.responses` has
-(hostname, answer) of each machine that answered, and `nodes.members` only of those that belong to the cluster already.
-These keys of an answer are read here: `units` (the state of each systemd unit), `agent` (whether it is installed),
-`engine` (its `version`, or its `error` and whether it was `slow`), `disk` (`free` and `total` bytes), `machine_id` and
-`hostname`. `nodes.status` is the document of `bootstrap status`, or None.
-
-A check yields findings: `ok(check_id, text, node)`, or `warn` and `fail`, which take a fix after the text.
-"""
+"""The checks of `doctor` that judge each node from its probe's answer, which `probe/__main__.py` describes."""
 
 from __future__ import annotations
 

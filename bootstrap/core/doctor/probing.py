@@ -1,14 +1,7 @@
-"""Run the *probe*, the script with which `doctor` examines a machine, on all machines, and collect its answers.
+"""Run the probe of `doctor` on all machines, and collect its answers.
 
-Two nodes can only test their ports while both probes run. So the machines are split into groups, and the probes of a
-group start together, after all its machines are connected. The size of a group is limited, so that the work grows only
-linearly with the number of machines.
-
-The probe takes a JSON request (see `probe_input`), and prints a JSON answer. That has the node's own state, such as
-`engine` (`version`, `error`, `slow`), the times of its `start` and `end`, and its results by peer under `tcp`, `udp`,
-`sources` and `esp`. A machine in the state `pending` has not joined yet, so its probe listens in place of the engine.
-
-The parameter `runner` is a function that returns the `Runner` that executes commands on a machine.
+Two nodes can only test their ports while both probes run, so the probes of a group start together. A group's size is
+limited, so that the work grows only linearly.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""The entry point of the probe, the program that `bootstrap doctor` runs on the nodes.
-
-It answers the JSON request in its first argument with one JSON document. The probes of several nodes run at the same
-time, and test the network by connecting and sending packets to each other.
-"""
+"""The entry point of the probe. It answers the JSON request in its first argument with one JSON document."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Ask the node's Docker engine for its version, networks and tasks.
-
-This is a part of the script that `bootstrap doctor` runs on each node.
-"""
+"""Ask the node's Docker engine for its version, networks and tasks."""
 
 from __future__ import annotations
 

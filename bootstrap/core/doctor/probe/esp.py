@@ -1,10 +1,7 @@
-"""Test whether ESP packets (IPsec, which encrypted overlay networks use) arrive from the other nodes.
+"""Test whether ESP packets, which encrypted overlay networks use, arrive from the other nodes.
 
-No kernel has a key for the test packets, so they are dropped after a raw socket has seen them.
-
-The test runs on all nodes at once, as a part of the UDP test. That test sends packets to each peer in rounds, and calls
-`EspLink.advance` once in each round. If this has sent an ESP packet, the UDP packets of the round say so, and the
-receiving node sets `announced` on its own link. So a node knows when an ESP packet should have arrived.
+No kernel has a key for the test packets, so they are dropped after a raw socket has seen them. The UDP packets of
+packets.py announce each one, so a node knows when it should have arrived.
 """
 
 from __future__ import annotations

@@ -1,15 +1,8 @@
-"""Test whether UDP packets arrive, and how large they can be. `bootstrap doctor` runs this on all nodes at once.
+"""Test whether UDP packets arrive, and how large they can be.
 
-The packets are VXLAN for a network that does not exist: a raw socket sees them behind the node's firewall, and then the
-kernel drops them. In each *round*, a node sends a small and a full-size packet to each UDP port of each peer. The
-payload is MAGIC, the sender's name, a zero byte, and three *marks*, each "0" or "1":
-
-1. This packet has full size.
-2. The sender has received everything that it needs from the receiver.
-3. The sender has just sent an ESP packet, so the receiver should listen for those (esp.py).
-
-The nodes do not start at the same time. So each node sends until all peers have set the second mark and it needs
-nothing more itself, or until its time is over.
+They are VXLAN for a network that does not exist: a raw socket sees them behind the node's firewall, and then the kernel
+drops them. The nodes start at different times, so each sends in rounds until neither it nor its peers need more, or its
+time is over.
 """
 
 from __future__ import annotations
@@ -125,7 +118,11 @@ class Packets:
             self._progress.clear()
 
     def _texts(self, peer: str, size: int, *, sent_esp: bool) -> tuple[bytes, bytes]:
-        """Return the payloads of a small packet and of one with full size, each with our name and its marks."""
+        """Return the payloads of a small packet and of one with full size.
+
+        Each is MAGIC, our name, a zero byte, and three marks, "0" or "1": the packet has full size; we need nothing
+        more from the peer; we have just sent it an ESP packet.
+        """
         head = MAGIC + self._me.encode()
         marks = b"%d%d" % (self._needs_nothing(peer), sent_esp)
         return head + b"\x000" + marks, (head + b"\x001" + marks).ljust(size - HEADER_BYTES, b"\0")

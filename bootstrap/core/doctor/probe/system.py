@@ -1,4 +1,4 @@
-"""Read a node's files, disks, interfaces and systemd units. This is part of the script that `doctor` runs on nodes."""
+"""Read a node's files, disks, interfaces and systemd units."""
 
 from __future__ import annotations
 
