@@ -1,16 +1,8 @@
 """Keep the status of a cluster up to date while a page of the dashboard shows it, with few calls.
 
-There are two threads:
-
-- `_follow_workload` long-polls one manager for the *workload*, which is its report of services, tasks and nodes.
-- `_follow_status` takes a *survey*, which reads the whole status from the provider and the managers. It does so after a
-  change of the workload's health or of the machines, and at long intervals. The manager that answers the survey becomes
-  the one that the first thread polls.
-
-Either can hang on a manager that has failed silently, so the reader of the snapshots calls `check_overdue`.
-
-Both threads store their result in `_readings`, and then publish a `Snapshot`, which is what the page shows. `pace` has the
-intervals in seconds. A survey's `control` is the cluster's stored state, or None if the cluster does not exist.
+One thread long-polls a manager for the workload. Another takes a survey after a change of the workload's health or of
+the machines, and at long intervals; the manager that answers it is polled next. Either can hang on a failed manager, so
+the reader of the snapshots calls `check_overdue`.
 """
 
 from __future__ import annotations

@@ -1,21 +1,4 @@
-"""Build the dashboard's list of what has changed in the last hour.
-
-snapshot.py passes each status document (as in `bootstrap status -o json`) to `History.update`, which compares it with
-the previous one. `History.changes` adds the events of the audit trail, and returns the list.
-
-An item of that list is a `Change`: a dict with `time`, `until`, `what`, `who`, `detail` and `failed`. If `until` is
-None, `time` is exact. Otherwise the change happened between the two. Times are ISO texts, which compare in order. Some
-changes have further keys, mostly so that `combine_releases` can merge the changes of one deployment:
-
-- A change of a service has `service`, `stack` and `text`.
-- The failures of a service's tasks have `service`, `text` and the time of the first failure, `since`.
-- An `up` or `rollback` has `deploys`: (start, end), each None if unknown.
-- The departure of a node has the node's ID under `left`.
-
-The audit trail is the cluster's log of what commands and the nodes' agents have done. Its events have a `time`, `who`
-did `what` to which `node`, an `outcome` (BEGAN, DONE or a kind of failure) and a `detail`. The events for the start and
-the end of one command have the same ID in `run`.
-"""
+"""Build the dashboard's list of what has changed in the last hour, from successive statuses and the audit trail."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Combine the changes of services that belong to one release (one deployment) into one entry of the history.
+"""Combine the changes of services that belong to one release into one entry of the history.
 
-Swarm does not record who changed a service. So a change belongs to the run of `up` or `rollback` that was active at its
-time. Without such a run, as after `docker stack deploy`, the changes of a stack that follow each other closely count as
-a release.
+Swarm does not record who changed a service. So a change belongs to the `up` or `rollback` that ran at its time. Without
+one, a stack's changes that follow each other closely count as a release.
 """
 
 from __future__ import annotations
@@ -16,6 +15,7 @@ from typing import Any
 # - A run: `deploys` is (start, end). The start is None if it is unknown, and the end while the run is active.
 # - A change of a service: `service`, `stack` and `text`.
 # - The failures of a service's tasks: `service`, `text`, and `since`, the time of the first failure.
+# - The departure of a node: its ID under `left`.
 # - A release: `parts`, a list of dicts with `service`, `text`, `detail` and `failed`.
 Change = dict[str, Any]
 

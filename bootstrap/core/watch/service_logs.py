@@ -1,8 +1,6 @@
 """Read the logs of a service in the order of time: from the cloud, from a server's volume, or from the nodes.
 
-The inventory's `logs` sends the lines to a *destination*: the cloud's log service, or a server in the swarm that writes a
-file for each hour to a volume. Without a destination, only the engines have the lines of their containers. `open_reader`
-chooses the source, and `Timeline` sorts and filters what it yields. Times are ISO texts, which compare in order.
+Times are ISO texts, which compare in order.
 """
 
 from __future__ import annotations

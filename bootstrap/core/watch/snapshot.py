@@ -1,12 +1,7 @@
 """Combine the readings of a cluster into the snapshot that the dashboard shows.
 
-There are two main readings, which can be of different ages:
-
-- A *survey* reads the machines and the nodes. Its `document` is the status of the cluster, without the services.
-- The *workload* is a manager's report of the services and their tasks, as a dict, or the error that says why there is
-  none.
-
-`take_snapshot` builds a single snapshot. follow.py instead keeps `Readings` up to date, and calls `merge_into`.
+The survey has the status without the services, and the workload is a manager's report of these. The two can differ in
+age.
 """
 
 from __future__ import annotations
