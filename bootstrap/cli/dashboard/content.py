@@ -1,13 +1,4 @@
-"""Builds the JSON for the dashboard's page.js, with all sentences and commands, so that it needs no problem codes.
-
-`Content.describe` is the entry point. It gets a *snapshot*, the state of a cluster at one time: the status `document`
-(None until one was read), the provider's `machines`, the recent `changes`, and the `error` of the last attempt to read
-them. `read_at` and `surveyed_at` are Unix times. `services_at` is set only if the services come from an earlier
-snapshot.
-
-An *entry* is a problem or a note on the page. Advice (`fix`) is split into *parts*, so that commands can be copied:
-"run `bootstrap up prod.yml`" becomes [{"text": "run "}, {"command": "bootstrap up prod.yml"}].
-"""
+"""Builds the JSON for the dashboard's page.js, with all sentences and commands, so that it needs no problem codes."""
 
 from __future__ import annotations
 
