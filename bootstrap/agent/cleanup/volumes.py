@@ -28,7 +28,7 @@ def list_succeeded(context: Context, names: Iterable[str]) -> set[str]:
 
     The guard for data has allowed that release, so they were unwritten, disposable or given up.
     """
-    present = set()
+    present: set[str] = set()
     for container in context.engine.labelled("containers/json", SERVICE_LABEL):
         if is_global(container["Labels"]):
             mounted = (mount.get("Name") or "" for mount in container.get("Mounts") or ())
