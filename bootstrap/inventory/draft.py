@@ -29,9 +29,9 @@ Group = ManagersBlock | PoolBlock
 
 @dataclass
 class Draft:
-    """The file, and what was read for it. `settings` is the provider's block, such as `aws`.
+    """The inventory while it is validated: the parsed `file`, and what was read for it.
 
-    `provider` and `settings` are None if the provider is missing or unknown.
+    `settings` is the provider's block, such as `aws`. It and `provider` are None if the provider is missing or unknown.
     """
 
     file: Inventory
@@ -148,6 +148,11 @@ class InventoryProvider:
         """Return whether the block asks to encrypt all overlay networks; None if it does not say."""
         del block
         return None
+
+    def has_own_roles(self, block: Any) -> bool:
+        """Return whether the machines get existing identities of the user, to which `up` grants nothing."""
+        del block
+        return False
 
     def is_of_nodes(self, cluster: str, block: Any, identity: str) -> bool:
         """Return whether a valid `identity` is that of the cluster's machines themselves."""

@@ -1,26 +1,4 @@
-"""Decide when a problem causes an alert, and when it gets its all-clear. This module does no I/O.
-
-A manager's agent runs all health checks periodically. After each such round, alert_watch.py passes the results to
-`Tracker.advance`. That returns the new *ledger*, the stored state of the alerts: the open `incidents`, the recently
-`ended` subjects, and the `outbox` with the messages to send.
-
-A *subject* is what a problem is about, such as "service shop_web". A `Concern` has the present problems of one subject;
-its `entries` are the problems that need a person. An *incident* has the subjects that one message has announced.
-
-A subject is in one of these states:
-
-- Sighted: only the Tracker knows it. Once a sighted subject has needed a person for long enough, it opens an incident,
-  together with the other sighted subjects that need a person.
-- Announced: it is in the `subjects` of an incident, until its problems have been gone for that incident's
-  `clear_after`. The incident gets one all-clear when its last subject has ended.
-- Held: an open incident probably explains it, so it is in that incident's `held` and is not announced. If it outlasts
-  its causes, it is sighted again.
-- Ended: it is in the ledger's `ended`. If a new incident has only such subjects, they flap, and the incident waits much
-  longer for its all-clear.
-
-For example, a node fails and is announced. A service then lacks tasks, and is held. When both have recovered, the user
-gets one all-clear.
-"""
+"""Decide when a problem causes an alert, and when it gets its all-clear. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -54,6 +32,20 @@ class Tracker:
     """Follows the concerns over the rounds of one manager. A new leader measures all times from the start.
 
     A problem is announced when it has needed a person for `after` seconds.
+
+    A subject is in one of these states:
+
+    - Sighted: only the Tracker knows it. Once a sighted subject has needed a person for long enough, it opens an
+      incident, together with the other sighted subjects that need a person.
+    - Announced: it is in the `subjects` of an incident, until its problems have been gone for that incident's
+      `clear_after`. The incident gets one all-clear when its last subject has ended.
+    - Held: an open incident probably explains it, so it is in that incident's `held` and is not announced. If it
+      outlasts its causes, it is sighted again.
+    - Ended: it is in the ledger's `ended`. If a new incident has only such subjects, they flap, and the incident waits
+      much longer for its all-clear.
+
+    For example, a node fails and is announced. A service then lacks tasks, and is held. When both have recovered, the
+    user gets one all-clear.
     """
 
     def __init__(self, after: float) -> None:
@@ -99,10 +91,13 @@ class Tracker:
 
         A subject without a problem only counts as absent if its *scope*, the source that would report the problem, has
         answered. `concerns.unseen` has the scopes that have not; with `concerns.partial`, any problem may be missing.
+        The problem of a machine that is gone lasts until its pool has a successor.
         """
         scopes = {}  # by subject
+        members = {}
         for incident in ledger["incidents"]:
             scopes.update(incident["subjects"])
+            members.update(incident.get("members", {}))
         tracked = _list_known(ledger)
         for subject, sighting in list(self._sightings.items()):
             concern = concerns.by_subject.get(subject)
@@ -113,7 +108,8 @@ class Tracker:
                 sighting.calm += elapsed
                 if sighting.calm >= self._clear_delay:
                     sighting.urgent = 0.0
-            if concern or concerns.partial or scopes.get(subject) in concerns.unseen:
+            is_unseen = concerns.partial or scopes.get(subject) in concerns.unseen
+            if concern or is_unseen or concerns.lacks_successor(members.get(subject)):
                 sighting.absent = 0.0
             else:
                 sighting.absent += elapsed
@@ -202,6 +198,7 @@ class Tracker:
                 "since": min(self._sightings[subject].since for subject in new),
                 "sent": now,
                 "subjects": {subject: concern.scope for subject, concern in new.items()},
+                "members": {subject: concern.member for subject, concern in new.items() if concern.member},
                 "held": {},
                 "absences": [subject for subject, concern in new.items() if concern.is_absence],
                 "lines": dict(lines[:MAX_ENTRIES]),

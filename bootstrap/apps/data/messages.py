@@ -1,23 +1,6 @@
 """Build the errors and notes that tell the user how a command would affect the data of services.
 
-A *place* is a volume, a folder of a node, or the anonymous volumes of a service. Before a `Step`, such as removing a
-machine or deploying a stack, agent/data_guard.py returns a `Loss` for each affected place, and refuses or allows it.
-losses.py then calls `refuse_loss` for each refused loss, and `describe_allowed` for the others. The user accepts a loss
-with the option `--give-up NAME`, whose text the `_advise_*` functions get as `give_up`.
-
-The functions get these values:
-
-- `Loss`: its `fate` is the effect, which `_REFUSED` and `_EFFECTS` spell out. Its `data` has the place's `name`, its
-  `services` as {service: stack}, the `holder` (a hostname), that machine's ID (`instance`), and the data `disk` or "".
-- `DataSurvey`: what is known about the cluster's data. `mounted["users"]` are the deployed services with data.
-  `control["homes"]` has the *home* of each volume: the node or disk that has its data, and at which its services must
-  run.
-- `User`: a service with data. `mounts` is keyed by its places, and `targets` maps each path in its containers to a
-  place.
-- `LostPlace`: the `path` in a container at which a service (`user`) will no longer find a `location`. That is a place
-  (`source`) and a folder `below` it, which is "" for the whole place.
-
-A `Note` is (code, hostname or None, message, advice).
+The parameter `give_up` is the text of the option that accepts the loss, such as `--give-up shop_db`.
 """
 
 from __future__ import annotations
@@ -258,7 +241,7 @@ def describe_allowed(survey: DataSurvey, losses: Sequence[Loss], anonymous: Mapp
     on_nodes = [loss for loss in losses if loss.fate not in (Fate.UNUSED, Fate.DROPPED) and loss.data.holder]
     unused = [loss.data for loss in losses if loss.fate is Fate.UNUSED]
     dropped = {loss.data.name: loss.data for loss in losses if loss.fate is Fate.DROPPED}
-    notes = [*_note_nodes(survey, on_nodes), *_note_unused(unused)]
+    notes = [*_note_nodes(survey, on_nodes), *_note_unused(survey, unused)]
     for name, data in sorted(dropped.items()):
         files = f"the files in {shorten_list(anonymous[name])} of service {min(data.services)}"
         message = f"{files} are in an anonymous volume, and are deleted with its task"
@@ -300,7 +283,7 @@ def _describe_effect(survey: DataSurvey, loss: Loss) -> str:
     return _EFFECTS[loss.fate]
 
 
-def _note_unused(unused: Sequence[Data]) -> Iterator[Note]:
+def _note_unused(survey: DataSurvey, unused: Sequence[Data]) -> Iterator[Note]:
     """Yield one note for each place that its services no longer use, with all nodes that have a copy."""
     for name in sorted({data.name for data in unused}):
         copies = [data for data in unused if data.name == name]
@@ -308,7 +291,9 @@ def _note_unused(unused: Sequence[Data]) -> Iterator[Note]:
         if holders := shorten_list(sorted({data.holder for data in copies} - {""})):
             message += f" on {holders}"
         message += f", because {shorten_list(sorted(copies[0].services))} will not use its files any more"
-        yield Note("volume_left", None, message, "its files are neither deleted nor copied")
+        is_cleaned = read_mark(name) and copies[0].services.keys() & survey.mounted["global_services"]
+        fate = "the nodes delete it later" if is_cleaned else "its files are neither deleted nor copied"
+        yield Note("volume_left", None, message, fate)
 
 
 def note_unknown(survey: DataSurvey, step: Step, error: BootstrapError) -> Iterator[Note]:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent.leader import broken_workers, repairs
+from bootstrap.agent.leader import broken_workers, repair_permission, repairs
 from bootstrap.agent.metadata import MetadataDenied, MetadataUnavailable
 from bootstrap.agent.protocol.boots import BootFailure
 from bootstrap.agent.reports.inbox import Inbox
@@ -24,6 +24,7 @@ LONG = AFTER + 60  # seconds in which a worker that may be replaced is replaced
 HUNG = "i-02"
 VOLUME = {"Type": "volume", "Source": "files", "Target": "/files"}
 FOLDER = {"Type": "bind", "Source": "/srv/files", "Target": "/files"}
+DATABASE_FOLDER = {**FOLDER, "Target": "/var/lib/postgresql/data"}
 
 
 class Fleet:
@@ -295,8 +296,7 @@ WITH_DATA = {
     "volume without a home": {"instances": PAIR, "mounts": [VOLUME]},
     "folder": {"instances": PAIR, "mounts": [FOLDER]},
     "folder of an ended task": {"instances": [HUNG], "mounts": [FOLDER], "state": "shutdown"},
-    "folder of a global service": {"instances": [HUNG], "mounts": [FOLDER], "is_global": True},
-    "one of its folders": {"instances": PAIR, "mounts": [FOLDER], "is_global": True},
+    "folder of a global database": {"instances": PAIR, "mounts": [DATABASE_FOLDER], "is_global": True},
     "anonymous volume of an ended task": {"instances": [HUNG], "state": "failed", "volumes": {}},
     "only copy of an ended task": {"instances": [HUNG], "mounts": [VOLUME], "is_global": True, "state": "failed"},
     "only copy": {"instances": PAIR, "mounts": [VOLUME], "is_global": True, "volumes_written": {"files": "app"}},
@@ -305,8 +305,10 @@ WITHOUT_DATA = {
     "single task": {"instances": [HUNG]},
     "replicas": {"instances": PAIR, "anonymous": {"app": "/files"}, "volumes": {"app": True}},
     "ended replicas": {"instances": PAIR, "state": "shutdown", "volumes": {}},
-    "folder that is only read": {"instances": [HUNG], "mounts": [{**FOLDER, "ReadOnly": True}], "is_global": True},
-    "temporary folder": {"instances": [HUNG], "mounts": [{**FOLDER, "Target": "/tmp/files"}], "is_global": True},
+    "folder that is only read": {"instances": [HUNG], "mounts": [{**FOLDER, "ReadOnly": True}]},
+    "temporary folder": {"instances": [HUNG], "mounts": [{**FOLDER, "Target": "/tmp/files"}]},
+    "folder of a global service": {"instances": [HUNG], "mounts": [FOLDER], "is_global": True},
+    "one of its folders": {"instances": PAIR, "mounts": [FOLDER], "is_global": True},
     "unwritten copy": {"instances": PAIR, "mounts": [VOLUME], "is_global": True},
 }
 
@@ -494,6 +496,28 @@ def test_a_failed_call_is_recorded_once_and_repeated(fleet, error):
     fleet.run(AFTER + 20)
     assert [outcome for outcome, *_ in fleet.events()] == ["failed", "done"]
     assert not fleet.cluster.control["repairs"]["web"]["is_denied"]
+
+
+def test_a_role_of_the_user_is_checked_before_any_repair(fleet, monkeypatch):
+    monkeypatch.setattr(repair_permission, "_FIRST_DELAY", 30.0)
+    answers = [MetadataDenied("no permission"), MetadataUnavailable("throttled"), None]
+
+    def check_replace(_):
+        if error := answers.pop(0):
+            raise error
+
+    def run_until(left):
+        for _ in range(20):
+            if len(answers) > left:
+                fleet.run(3)
+        return fleet.cluster.control["repairs_denied"]
+
+    vars(fleet.leader.metadata)["check_replace"] = check_replace
+    assert (run_until(2), len(answers)) == ({}, 3)
+    fleet.cluster.control["pools"]["web"]["repair"]["has_own_role"] = True
+    assert [run_until(left) for left in (2, 1, 0)] == [{"web": "no permission"}, {"web": "no permission"}, {}]
+    answers.append(None)
+    assert (run_until(0), len(answers)) == ({}, 1)
 
 
 def test_a_successor_with_the_same_instance_gets_the_time_of_a_boot(fleet):
