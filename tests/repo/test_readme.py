@@ -49,6 +49,7 @@ CLAIMED = {
     "test: account",
     "test: alerts",
     "test: autoscaling",
+    "test: spare",
     "test: backups",
     "test: data",
     "test: logs",
