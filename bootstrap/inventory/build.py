@@ -17,6 +17,7 @@ from bootstrap.inventory.draft import Draft, Group, packages_of
 from bootstrap.inventory.files import MOMENTS
 from bootstrap.inventory.rules.backup import build_backup, build_data_backups
 from bootstrap.inventory.rules.logs import build_logs, with_logs
+from bootstrap.inventory.rules.schedule import build_schedule
 from bootstrap.inventory.schema.document import AlertsBlock, SwarmBlock, TokensBlock, UpkeepBlock
 from bootstrap.inventory.schema.groups import DataBlock, HostBlock, PoolBlock
 from bootstrap.model import cluster as model
@@ -149,7 +150,11 @@ def _build_size(group: Group) -> model.Size:
     if group.hosts is not None:
         return model.Size.of(len(group.hosts))
     if isinstance(group, PoolBlock) and group.min is not None and group.max is not None:
-        return model.Size(group.min, group.max, group.min if group.desired is None else group.desired)
+        schedule = build_schedule(group)
+        windows = schedule["windows"] if schedule else []
+        least = min([group.min, *(window["min"] for window in windows)])
+        most = max([group.max, *(window["max"] for window in windows)])
+        return model.Size(least, most, group.min if group.desired is None else group.desired)
     return model.Size.of(group.count or 0)
 
 
@@ -195,6 +200,7 @@ def _worker_settings(draft: Draft, pool: PoolBlock) -> dict[str, Any]:
         "data": _build_data(draft, pool.data) if pool.data else None,
         "spot": pool.spot.as_map() if pool.spot and pool.spot.percent else None,
         "autoscale": pool.autoscale.rule() if pool.autoscale else None,
+        "schedule": build_schedule(pool),
         "warm": pool.warm or 0,
     }
     if pool.max_unavailable:

@@ -63,11 +63,12 @@ def _check_registries(draft: Draft) -> Iterator[Flaw]:
     Without a registry, images are copied to the nodes only while a command runs. Machines that start by themselves
     must pull them.
     """
-    scaled = [name for name, pool in (draft.file.pools or {}).items() if pool.autoscale]
+    scaled = [name for name, pool in (draft.file.pools or {}).items() if pool.autoscale or pool.schedule]
     if draft.provider is not None and draft.provider.machine_type is not None:
         machines = "machines on a cloud"
     elif scaled:
-        machines = f"the machines of pool {scaled[0]}, which has `autoscale`,"
+        key = "autoscale" if (draft.file.pools or {})[scaled[0]].autoscale else "schedule"
+        machines = f"the machines of pool {scaled[0]}, which has `{key}`,"
     else:
         return
     for reading in draft.stacks:

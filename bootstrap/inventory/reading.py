@@ -55,6 +55,7 @@ from bootstrap.inventory.rules.https import check_https, normalize_sites
 from bootstrap.inventory.rules.identity import check_backup_identity, check_identities
 from bootstrap.inventory.rules.ingress import check_ingress, choose_ingress
 from bootstrap.inventory.rules.logs import check_logs
+from bootstrap.inventory.rules.schedule import check_schedules
 from bootstrap.inventory.rules.user_data import check_user_data
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.inventory.selection import list_foreign
@@ -79,6 +80,7 @@ from bootstrap.model.substituted import Substituted
 RULES: tuple[Callable[[Draft], Iterator[Flaw]], ...] = (
     check_document,
     check_sizes,
+    check_schedules,
     check_zones,
     check_duplicate_hosts,
     check_machines,

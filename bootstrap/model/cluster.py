@@ -17,13 +17,14 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from bootstrap.agent.protocol.control import MAX_LEAVING, Control, count_share
+from bootstrap.agent.protocol.control import MAX_LEAVING, Control, Schedule, count_share
 from bootstrap.agent.protocol.outline import MANAGERS as MANAGERS  # noqa: PLC0414 - part of the model
 from bootstrap.agent.protocol.outline import Outline, PoolOutline
 from bootstrap.agent.protocol.outline import Role as Role  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol.outline import Size as Size  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol.outline import Timeouts as Timeouts  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol.peers import read_data_path, select_public
+from bootstrap.agent.protocol.schedule import Limits, find_limits
 from bootstrap.model.backups import DataBackups
 from bootstrap.model.engines import engine_of
 from bootstrap.model.logs import Logs
@@ -187,6 +188,7 @@ class Pool:
     machines: tuple[str, ...] = ()  # the cloud's machine types
     spot: Mapping[str, int] | None = None  # {"percent": 0..100, "on_demand_base": n}
     autoscale: Mapping[str, int] | None = None  # {"cpu": percent}, or {"cpu"?, "tasks": True, "idle": seconds}
+    schedule: Schedule | None = None  # with one, `size` has the widest limits of all times
     warm: int = 0  # number of stopped, prepared machines that start first when the pool grows
     public: bool = False
     open: tuple[Mapping[str, Any], ...] = ()  # {"port": int, "protocol": str, "from": [CIDR or group ID, …]}
@@ -214,6 +216,15 @@ class Pool:
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes the pool's size to fit its tasks."""
         return bool((self.autoscale or {}).get("tasks"))
+
+    @property
+    def is_resized(self) -> bool:
+        """Whether the swarm's leader changes the pool's size, for its tasks or by its schedule."""
+        return self.follows_tasks or self.schedule is not None
+
+    def limits_at(self, now: float) -> Limits:
+        """Return the limits of its size at this Unix time."""
+        return find_limits(self.schedule, now) if self.schedule else Limits(self.size.minimum, self.size.maximum)
 
     @property
     def outline(self) -> PoolOutline:
@@ -340,6 +351,10 @@ class Cluster:
     def follows_tasks(self) -> bool:
         """Whether the swarm's leader changes the size of any pool to fit its tasks."""
         return any(pool.follows_tasks for pool in self.pools)
+
+    @property
+    def resizes_pools(self) -> bool:
+        return any(pool.is_resized for pool in self.pools)
 
     @property
     def repairs(self) -> bool:

@@ -38,6 +38,7 @@ from bootstrap.agent.protocol.control import (
     Replacement,
     exists,
 )
+from bootstrap.agent.protocol.schedule import describe_window
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.store import ControlStore
 from bootstrap.agent.store.control import new, swap
@@ -63,6 +64,9 @@ _POOL_KEYS = {
     "repair.after": InventoryKey("upkeep.repair of {pool}", spell_duration, "off"),
     "repair.boot": InventoryKey("{pool}.timeouts.boot for repairs", spell_duration),
     "repair.is_entry": InventoryKey("{pool} has entry nodes without a load balancer"),
+    "schedule.min": InventoryKey("{pool}.min outside its schedule"),
+    "schedule.max": InventoryKey("{pool}.max outside its schedule"),
+    "schedule.windows": InventoryKey("{pool}.schedule", lambda windows: "; ".join(map(describe_window, windows))),
     "scale.min": InventoryKey("{pool}.min"),
     "scale.max": InventoryKey("{pool}.max"),
     "scale.idle": InventoryKey("{pool}.autoscale.idle", spell_duration),
@@ -203,13 +207,15 @@ def _pool_settings(pool: Pool, cluster: Cluster) -> dict[str, Any]:
     autoscale = pool.autoscale or {}
     if autoscale.get("tasks"):  # the leader changes the pool's size within these limits
         settings["scale"] = {
-            "min": pool.size.minimum,
-            "max": pool.size.maximum,
+            "min": pool.schedule["min"] if pool.schedule else pool.size.minimum,
+            "max": pool.schedule["max"] if pool.schedule else pool.size.maximum,
             "idle": autoscale["idle"],
             "boot": pool.timeouts.boot,
             # This only shows whether new machines have another size than the present ones. `local` has no types.
             "machines": list(pool.machines) or [str(getattr(cluster.settings, "memory", ""))],
         }
+    if pool.schedule:
+        settings["schedule"] = pool.schedule
     if cluster.is_repaired(pool):
         settings["repair"] = {"after": cluster.repair, "boot": pool.timeouts.boot}
         if cluster.https and cluster.https.pool == pool.name and not cluster.https.load_balancer:

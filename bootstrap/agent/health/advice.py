@@ -17,7 +17,8 @@ while the swarm exists, and DESTROYED once `down` has begun to delete it.
 
 from __future__ import annotations
 
-from bootstrap.agent.health import Facts, Note, Problem, failing_subject, time_left
+from bootstrap.agent.health import Facts, Note, Problem, failing_subject, service_subject, time_left
+from bootstrap.agent.health.schedules import without_stop
 from bootstrap.agent.protocol.control import DESTROYED, FORMED
 from bootstrap.agent.protocol.status import ProblemEntry, StatusProblem
 from bootstrap.agent.protocol.text import advise_no_build
@@ -79,7 +80,10 @@ def _is_overdue(facts: Facts, problem: Problem, *, during_run: bool) -> bool:
     failing_for = facts.lasted(failing_subject(problem.key)) if problem.code in _FAILING_CODES else 0.0
     if failing_for >= CRASH_LOOP_LIMIT and not during_run:
         return True
-    return max(failing_for, facts.lasted(problem.key), facts.lasted(problem.cause)) >= _longest_wait(facts)
+    lasted = max(failing_for, facts.lasted(problem.key), facts.lasted(problem.cause))
+    if any(key.startswith(service_subject("")) for key in (problem.key, problem.cause)):
+        lasted = without_stop(facts, lasted)
+    return lasted >= _longest_wait(facts)
 
 
 def _longest_wait(facts: Facts) -> float:

@@ -43,6 +43,7 @@ from bootstrap.agent.health.https_causes import (
 )
 from bootstrap.agent.health.https_certificates import Certificates
 from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.schedules import is_held_down
 from bootstrap.agent.health.stacks import find_late, judge_late
 from bootstrap.agent.protocol.answers import HttpsState, Served
 from bootstrap.agent.protocol.https import CERTS, PROXY
@@ -91,6 +92,8 @@ class HttpsSurvey:
     def problems(self, facts: Facts) -> Iterator[Problem]:
         """Yield entry nodes that do not serve, sites without a valid certificate, and services that visitors do not reach."""
         if not self.report or not isinstance(facts.view, SwarmView):  # no manager responds with a quorum
+            return
+        if is_held_down(facts, self.https.pool) and not facts.sizes.get(self.https.pool):  # it has no entry nodes now
             return
         yield from self._entry_problems(facts)
         yield from Certificates(self.addresses, self.report).problems(facts)

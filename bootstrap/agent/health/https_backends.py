@@ -29,6 +29,7 @@ from bootstrap.agent.health.https_causes import (
     task_age,
 )
 from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.schedules import list_stopped
 from bootstrap.agent.protocol.answers import EntryState, HttpsState
 from bootstrap.agent.protocol.https import CERTS, PROXY, STACK
 from bootstrap.agent.protocol.outline import HttpsOutline
@@ -97,6 +98,8 @@ class Backends:
         asked = {node: entry["unreached"] for node, entry in self._entries.items() if "unreached" in entry}
         for backend, names in self._find_unreached(stopped=False).items():
             service, _, port = backend.partition(":")
+            if service in list_stopped(facts):
+                continue
             nodes = [node for node, unreached in asked.items() if backend in unreached]
             if len(nodes) == len(asked):
                 message = f"site {names}: service {service} does not answer HTTP on port {port}"
@@ -160,6 +163,8 @@ class Backends:
             failing.update(entry.get("failing", {}))
         for name, backend in failing.items():
             service = backend.partition(":")[0]
+            if service in list_stopped(facts):
+                continue
             message = f"site {name}: service {service} answers, but visitors get the status 502 or 504"
             fix = f"check the site's snippet, and what the service itself depends on; {show_log(facts, PROXY)}"
             yield explain_silence(

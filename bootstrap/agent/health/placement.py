@@ -43,6 +43,7 @@ from bootstrap.agent.protocol.status import NodeStatus
 from . import homes
 from .host_names import find_unmatchable
 from .node_values import describe_new, describe_node, has_empty_pool, may_meet
+from .schedules import without_stop
 
 Absence = Problem  # its `message` completes "the tasks wait for ...", for example with "node web-1"
 _Rules = tuple[str, ...]  # placement constraints
@@ -91,7 +92,13 @@ def _patience_left(facts: Facts, unplaced: Unplaced) -> float:
     The whole wait may last as long as it takes to drain one machine and to boot another.
     """
     limits = facts.timeouts()
-    return time_left(limits.drain + limits.boot, facts.age(unplaced["since"]))
+    return time_left(limits.drain + limits.boot, _time_waited(facts, unplaced))
+
+
+def _time_waited(facts: Facts, unplaced: Unplaced) -> float | None:
+    """Return the seconds for which the tasks have waited, without the time in which a schedule has stopped them."""
+    waited = facts.age(unplaced["since"])
+    return None if waited is None else without_stop(facts, waited, unplaced["constraints"])
 
 
 @once
@@ -273,7 +280,7 @@ def room_coming(facts: Facts, service: str, unplaced: Unplaced) -> Passing:
     If a pool grows for them, that is the time to boot its machines. Otherwise it is the time in which a stopping task
     frees room, or in which swarm places a task.
     """
-    waited = facts.age(unplaced["since"])
+    waited = _time_waited(facts, unplaced)
     if pools := find_growing_pools(facts, service, unplaced):
         uptimes = (uptime(machine) for machine in facts.instances if machine.pool in pools)
         boot_left = time_left(facts.timeouts().boot, waited or 0.0, *uptimes)

@@ -33,14 +33,23 @@ from bootstrap.agent.health.causes import describe_series, find_cure, logs_comma
 from bootstrap.agent.health.job_runs import describe_run, has_open_job, judge_job
 from bootstrap.agent.health.node_values import has_empty_pool
 from bootstrap.agent.health.rollouts import judge_rollout
+from bootstrap.agent.health.schedules import find_stopping_pool
 from bootstrap.agent.health.stacks import judge_late
 from bootstrap.agent.protocol.answers import ServiceSummary
+
+
+def is_stopped(facts: Facts, service: ServiceSummary) -> bool:
+    """Return whether tasks of the service wait because a schedule has lowered the maximum of their pool."""
+    return service["update"] != "paused" and find_stopping_pool(facts, service["unplaced"]) is not None
 
 
 def judge_service(facts: Facts, service: ServiceSummary) -> Problem | None:
     """Return the problem of a service. None if it runs as it should, or if its update or its job is making progress."""
     job = service["job"]
-    problem = judge_job(facts, service, job) if job else _judge_tasks(facts, service)
+    if is_stopped(facts, service):
+        problem = describe_series(facts, service) if service["running"] else None
+    else:
+        problem = judge_job(facts, service, job) if job else _judge_tasks(facts, service)
     return replace(problem, subject=service_subject(service["name"])) if problem else None
 
 
@@ -69,7 +78,7 @@ def note_progress(facts: Facts, services: Sequence[ServiceSummary]) -> Iterator[
     A service that has a problem gets no note.
     """
     for service in services:
-        if service["stack"] not in facts.outline.stacks:
+        if service["stack"] not in facts.outline.stacks or is_stopped(facts, service):
             continue
         name = service["name"]
         job = service["job"]

@@ -25,6 +25,7 @@ from bootstrap.agent.health import Facts, Note, Passing, Problem, placement, ser
 from bootstrap.agent.health.causes import find_cure, limit_passing, logs_command
 from bootstrap.agent.health.host_names import find_unmatchable
 from bootstrap.agent.health.observed import SwarmView
+from bootstrap.agent.health.schedules import list_stopped
 from bootstrap.agent.protocol.report import LateService, Unplaced
 
 from . import homes
@@ -75,9 +76,11 @@ def describe_rollback(facts: Facts, stack: str, service: str, error: str) -> Pro
 
 
 def services(facts: Facts) -> Iterator[Problem]:
-    """Yield a problem for each late service, unless its tasks have ended without an error."""
+    """Yield a problem for each late service, unless its tasks have ended without an error, or wait for a schedule."""
     for stack in facts.stacks:
-        yield from (judge_late(facts, service) for service in stack["waiting"] if not service["ended"])
+        for service in stack["waiting"]:
+            if not service["ended"] and service["name"] not in list_stopped(facts):
+                yield judge_late(facts, service)
 
 
 def find_late(facts: Facts, name: str) -> LateService | None:
@@ -168,7 +171,8 @@ def stack_notes(facts: Facts) -> Iterator[Note]:
                 "service_scaled", None, message, "`up` sets `replicas` only after the number in the file changes"
             )
         for name in stack["updating"]:
-            yield note_updating(facts, name)
+            if name not in list_stopped(facts):
+                yield note_updating(facts, name)
         for name in stack["unproven"]:
             message = f"the tasks of service {name} have only just started or ended"
             yield Note("service_started", None, message, list_tasks(facts, name))

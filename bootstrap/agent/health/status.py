@@ -7,6 +7,7 @@ machines.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -31,6 +32,7 @@ from bootstrap.agent.protocol.control import FORMED, NO_CONTROL, Control, last_b
 from bootstrap.agent.protocol.names import LABEL_HOLD, LABEL_INSTANCE, LABEL_POOL, LABEL_ZONE
 from bootstrap.agent.protocol.outline import MANAGERS, Outline, PoolOutline, Role
 from bootstrap.agent.protocol.report import NodeReport
+from bootstrap.agent.protocol.schedule import find_limits
 from bootstrap.agent.protocol.status import NodeStatus, PoolStatus, Quorum, Status, UnjoinedMachine
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.protocol.times import parse_time
@@ -61,6 +63,7 @@ def describe_cluster(
             continue
         if answered or _may_be_booting(machine, control):
             unjoined.append(_describe_unjoined(machine))
+    now = answered.now if answered else time.time()
     deployed = answered.stacks if answered else []
     return {
         "cluster": cluster.name,
@@ -72,7 +75,7 @@ def describe_cluster(
         "notes": [],
         "quorum": _count_quorum(nodes, instances) if answered else _describe_quorum(len(known_managers(control)), 0),
         "zones": _count_by_zone(cluster, nodes),
-        "pools": {pool.name: _describe_pool(pool, sizes) for pool in cluster.groups},
+        "pools": {pool.name: _describe_pool(pool, sizes, control, now) for pool in cluster.groups},
         "nodes": nodes,
         "services": None,  # see core/health/services.py
         "unjoined": unjoined,
@@ -221,9 +224,11 @@ def _count_by_zone(cluster: Outline, nodes: Sequence[NodeStatus]) -> dict[str, d
     return zones
 
 
-def _describe_pool(pool: PoolOutline, sizes: Mapping[str, int]) -> PoolStatus:
+def _describe_pool(pool: PoolOutline, sizes: Mapping[str, int], control: Control | None, now: float) -> PoolStatus:
     size = sizes.get(pool.name, pool.size.desired)
-    return {"size": size, "min": pool.size.minimum, "max": pool.size.maximum, "follows_tasks": pool.follows_tasks}
+    schedule = (control or NO_CONTROL)["pools"].get(pool.name, {}).get("schedule")
+    least, most = find_limits(schedule, now) if schedule else (pool.size.minimum, pool.size.maximum)
+    return {"size": size, "min": least, "max": most, "follows_tasks": pool.follows_tasks}
 
 
 def _may_be_booting(machine: Instance, control: Control | None) -> bool:

@@ -20,6 +20,7 @@ import time
 from collections.abc import Iterator
 
 from bootstrap.agent.health import DURING_RUN, Facts, Note, placement, service_subject
+from bootstrap.agent.health.schedules import find_stopping_pool, note_schedules
 from bootstrap.agent.health.stacks import find_late
 from bootstrap.agent.protocol.control import NO_CONTROL, last_backup_time
 from bootstrap.agent.protocol.report import ANYWHERE
@@ -101,13 +102,14 @@ def scaling(facts: Facts) -> Iterator[Note]:
             yield Note("scaling_off", None, message, facts.up, DURING_RUN)
     noted_since = format_stamp(time.time() - _SCALING_NOTE_TTL)
     for name, decision in control["scaled"].items():
-        if decision.get("failure") and name in following:
+        if decision.get("failure") and (name in following or "schedule" in pools.get(name, {})):
             fix = "correct the cause, such as a missing permission of the managers; the leader tries again every 15 seconds"
             message = f"pool {name} should have {decision['size']} machines, but its size cannot be changed: {decision['failure']}"
             yield Note("scaling_failed", None, message, fix, subject=f"scaling {name}")
         elif decision["at"] >= noted_since and not decision.get("failure"):
             message = f"pool {name} was changed from {decision['from']} to {decision['size']} machines at {decision['at'][11:16]} UTC"
             yield Note("scaled", None, f"{message}: {decision['why']}", events)
+    yield from note_schedules(facts)
     if following:
         for service, why in control["stuck"].items():
             yield from _note_stuck(facts, service, why)
@@ -123,6 +125,8 @@ def _note_stuck(facts: Facts, service: str, why: str) -> Iterator[Note]:
     # `unplaced` describes the tasks for which swarm finds no node, or is None if that is not the service's problem.
     # Without a report, ANYWHERE stands in for it: waiting tasks without constraints.
     unplaced = late["unplaced"] if late else ANYWHERE
+    if find_stopping_pool(facts, unplaced):
+        return
     if unplaced and not placement.find_cause(facts, unplaced):  # `find_cause` returns the absent node, if any
         wait_allowance = placement.room_coming(facts, service, unplaced)  # how long room may still appear by itself
         message = f"tasks of service {service} wait: {why}"

@@ -209,7 +209,7 @@ class Rounds:
             end_shields(self._context, control, own_id)
 
     def _scale(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> None:
-        """Resize the pools whose size depends on their tasks."""
+        """Resize the pools whose size depends on their tasks or on the time."""
         if not has_scaled_pools(control):
             return
         if self._scaling is None:
@@ -244,5 +244,5 @@ class Rounds:
 
 
 def has_scaled_pools(control: Control) -> bool:
-    """Return whether any pool is scaled by its tasks."""
-    return any(pool.get("scale") for pool in control["pools"].values())
+    """Return whether any pool is scaled by its tasks, or by a schedule."""
+    return any(pool.get("scale") or pool.get("schedule") for pool in control["pools"].values())

@@ -1,7 +1,7 @@
 """Change the sizes of pools with `autoscale: {tasks: true}`: more machines for waiting tasks, fewer if nodes are idle.
 
 The leader's loop (rounds.py) calls `Scaling.run` once in each *round*. A round reads the pools, nodes and tasks, and
-then makes the first of these changes that is due:
+then makes the first of these changes that is due, unless a pool is outside the limits of its schedule (schedules.py):
 
 1. It grows pools for tasks that wait, and withdraws requests for machines that no task needs any more.
 2. It terminates nodes that have been idle.
@@ -38,7 +38,8 @@ from .machine_types import describe_machine, record_new_types
 from .pool_tracker import PoolTracker
 from .resizer import Resizer
 from .scaling_decisions import Decisions
-from .scaling_round import Round, find_candidates, list_leaving
+from .scaling_round import Round, find_candidates, list_leaving, list_resized
+from .schedules import Schedules, Swarm, with_present_limits
 from .shortages import Shortages, add_kept_tasks
 from .shrinking import Shrinking
 from .unjoined import MAX_ROUND_GAP, Unjoined
@@ -62,6 +63,7 @@ class Scaling:
         self._decisions = Decisions(context)
         self._resizer = Resizer(context, self._decisions)
         self._shrinking = Shrinking(context, self._idle_times, self._decisions, self._resizer)
+        self._schedules = Schedules(context, self._decisions, self._resizer)
 
     @property
     def removable(self) -> set[str]:
@@ -88,6 +90,7 @@ class Scaling:
         listed = engine.nodes()  # as the Engine API returns them, unlike the parsed `all_nodes`
         # Store any change of a pool's machine types first, since `_track_pool` predicts new machines from `control`.
         control = record_new_types(self._context, control, listed, own_id)
+        control = with_present_limits(control, self._context.clock.wall())
         counted, counted_nodes = self._select_counted(control, machines, all_nodes)
         self._unjoined.update(counted, all_nodes, began)
         tasks = workload.read_active(engine)
@@ -111,16 +114,18 @@ class Scaling:
             control=control,
             own_id=own_id,
             machines=machines,
-            candidates=find_candidates(pools, all_nodes, counted),  # the nodes that may be removed
+            candidates=find_candidates(
+                list_resized(control) & sizes.keys(), all_nodes, counted
+            ),  # the nodes that may be removed
             settled=settled,
             staying={node.id for node in all_nodes if node.state == "ready"} - leaving,
             is_emptying=bool(leaving),
             read_layout=read_layout,
         )
-        state.occupied.update(
-            find_holders(view.candidates.keys() - state.occupied, tasks, services, INBOX.list_recent())
-        )
-        has_removed = self._adjust(view, state, pools, all_nodes)
+        reports = INBOX.list_recent()
+        state.occupied.update(find_holders(view.candidates.keys() - state.occupied, tasks, services, reports))
+        is_scheduled = self._schedules.run(view, sizes, Swarm(listed, tasks, services, reports))
+        has_removed = is_scheduled or self._adjust(view, state, pools, all_nodes)
         self._last_round = began
         return has_removed
 
@@ -134,7 +139,7 @@ class Scaling:
         self, control: Control, machines: Mapping[str, Machine], all_nodes: list[Node]
     ) -> tuple[dict[str, Machine], list[Node]]:
         """Return the machines and nodes without those that their groups do not count."""
-        scaled = {name for name, settings in control["pools"].items() if settings.get("scale")}
+        scaled = list_resized(control)
         asked = (machine for machine in machines.values() if machine.pool in scaled and machine.state not in GONE)
         uncounted = self._context.metadata.list_uncounted(asked)
         counted = {key: machine for key, machine in machines.items() if key not in uncounted}

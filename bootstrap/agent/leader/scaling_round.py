@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from bootstrap.agent.guard import refuse_deletion
@@ -12,7 +12,6 @@ from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Node
 
-from .capacity import Pool
 from .gate import list_voters
 from .layout import Layout
 
@@ -39,11 +38,15 @@ class Round(NamedTuple):
     read_layout: Callable[[], Layout]  # returns where the tasks run; reads the nodes' reports of their volumes
 
 
+def list_resized(control: Control) -> set[str]:
+    """Return the names of the pools whose size the leader changes."""
+    return {name for name, pool in control["pools"].items() if pool.get("scale") or pool.get("schedule")}
+
+
 def find_candidates(
-    pools: Iterable[Pool], all_nodes: Sequence[Node], machines: Mapping[str, Machine]
+    names: Container[str], all_nodes: Sequence[Node], machines: Mapping[str, Machine]
 ) -> dict[str, Candidate]:
     """Return the nodes of these pools that may be removed, by ID. A node that a person drained, paused or promoted stays."""
-    names = {pool.name for pool in pools}
     able = {}
     listed = dict(machines)
     voters = list_voters(all_nodes)

@@ -221,7 +221,12 @@ def occupies_node(service: Service) -> bool:
 
 
 def _occupies(mode: str, template: Template, need: Need) -> bool:
-    return not need.amounts or not _can_restart(mode, template) or keeps_data(template)
+    return not need.amounts or is_irreplaceable(mode, template)
+
+
+def is_irreplaceable(mode: str, template: Template) -> bool:
+    """Return whether the removal of a task's node would lose its work, or the data in its mounts."""
+    return not _can_restart(mode, template) or keeps_data(template)
 
 
 def _can_restart(mode: str, template: Template) -> bool:

@@ -119,6 +119,7 @@ class Control(TypedDict):
 
     # Pools that the leader resizes to fit their tasks, and data disks
     scaled: dict[str, ScalingDecision]  # leader: by pool, the last change of its size
+    scheduled: dict[str, list[int]]  # leader, CLI: by pool, the scheduled [min, max] for which its size has been set
     types: dict[str, MachineTypes]  # leader: by pool; tells which nodes are as large as a new machine would be
     stuck: dict[str, str]  # leader: by service, why no pool can run its tasks
     broken: dict[str, BrokenMachine]  # leader: by instance, the workers that run but do not work
@@ -173,9 +174,22 @@ class PoolSettings(TypedDict, total=False):
     availability: str  # the availability of the pool's nodes
     drain: int  # seconds for moving the tasks off a node
     scale: ScalingRule  # present only if the leader resizes the pool to fit its tasks
+    schedule: Schedule  # present only if the pool has other limits at certain times
     repair: RepairRule  # present only if the leader replaces the pool's broken workers
     spread: bool  # whether tasks are spread over new nodes; present only if the inventory sets it
     follows_cpu: bool  # the pool is resized by its CPU usage, so idle machines get work too
+
+
+# A time of the week with other limits. It begins at `from` on each of its `days`, such as "07:00" on ["mon", "tue"].
+Window = TypedDict("Window", {"days": "list[str]", "from": str, "until": str, "zone": str, "min": int, "max": int})
+
+
+class Schedule(TypedDict):
+    """The limits of a pool outside its windows, and the windows: see schedule.py."""
+
+    min: int
+    max: int
+    windows: list[Window]
 
 
 class RepairRule(TypedDict):
@@ -394,6 +408,7 @@ _STORED_IF_SET: dict[str, Any] = {
     **dict.fromkeys(("founder", "adopt", "restoring", "backup_run", "last_backup", "requested")),
     **{key: {} for key in ("held", "machines", "enlarged", "scaled", "types", "stuck", "disks", "unattached")},
     "shielded": {},
+    "scheduled": {},
     "broken": {},
     "repairs": {},
     "departed": {},

@@ -328,6 +328,12 @@ REMOVE_JOB: Verb[None, Done] = _JOB.variant("remove", "commands.jobs:remove", _N
 USAGE: Verb[None, Usage] = Verb(
     "usage", "print the CPU, memory and disk space that are in use on this machine", "reports.usage:measure"
 )
+TIME_ZONES: Verb[dict[str, list[str]], dict[str, list[str]]] = Verb(
+    "time-zones",
+    "print the time zones that this machine lacks; JSON on stdin",
+    "commands.time_zones:list_unknown",
+    STDIN,
+)  # request: zones; answer: unknown
 SEND_LOGS: Verb[None, LogsState] = Verb(
     "send-logs", "send the logs of this node's tasks to the cluster's log destination", "commands.handlers:send_logs"
 )

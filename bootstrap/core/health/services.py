@@ -31,6 +31,7 @@ from bootstrap.agent.health.causes import rare_failures
 from bootstrap.agent.health.job_runs import has_open_job
 from bootstrap.agent.health.replicas import measure_use, note_limits
 from bootstrap.agent.health.rollouts import updating
+from bootstrap.agent.health.schedules import describe_stop, find_stopping_pool
 from bootstrap.agent.health.services import find_service_problems, judge_service, note_idle, note_progress
 from bootstrap.agent.health.stacks import list_tasks
 from bootstrap.agent.protocol import verbs
@@ -215,6 +216,10 @@ class _Judge:
 
     def describe(self, service: ServiceSummary) -> dict[str, Any]:
         """Return the service's `state`, with the `message`, `fix` and `needs_action` that explain it in the status."""
+        pool = find_stopping_pool(self._facts, service["unplaced"])
+        if pool and not judge_service(self._facts, service):
+            note = describe_stop(self._facts, pool, service["name"])
+            return {"state": "waiting", "message": note.message, "fix": note.fix, "needs_action": False}
         state, problem = self._judge(service)
         if problem is None:
             return {"state": state, "message": None, "fix": None, "needs_action": False}

@@ -14,6 +14,7 @@ quorum. The functions that yield events do their work while the caller reads the
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -154,7 +155,7 @@ def may_shrink(session: Session, member: Member) -> bool:
     size = sum(other.pool == machine.pool and not other.is_aside for other in staying)
     min_size = 0
     if pool is not None:
-        min_size = sizes[MANAGERS] if pool.name == MANAGERS else pool.size.minimum
+        min_size = sizes[MANAGERS] if pool.name == MANAGERS else pool.limits_at(time.time()).minimum
         if not pool.size.fixed:
             size = sizes[pool.name]
     if size > min_size:

@@ -9,11 +9,13 @@ them. `reach` names a point at which tests interrupt the run.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
 from bootstrap.agent.protocol.machine import MAX_WORKERS
+from bootstrap.agent.protocol.schedule import Limits, find_next_change
 from bootstrap.apps.data.steps import describe_shrinking
 from bootstrap.checkpoint import reach
 from bootstrap.core.migrations.keys import record_unmarked_keys
@@ -55,6 +57,7 @@ def scale_group(session: Session, console: Console, pool: Pool, size: int, *, wa
         reach("scale.planned")
         record_unmarked_keys(session.provider)
         before = session.provider.sizes().get(pool.name, size) if pool.autoscale else size
+        _hold_size(session, pool)
         session.provider.set_size(pool.name, size)
         reach("scale.sized")
         console.say(f"{pool.name}: scaling to {size}")
@@ -96,10 +99,21 @@ def scale_inventory(
     console.show_status(status)
 
 
+def _hold_size(session: Session, pool: Pool) -> None:
+    """Keep the leader from returning a pool with a schedule to its `min`, until its limits change again."""
+    if pool.schedule and not pool.follows_tasks:
+        held = {pool.name: list(pool.limits_at(time.time()))}
+        session.provider.change_control(lambda control: {**control, "scheduled": {**control["scheduled"], **held}})
+
+
 def describe_autoscaler(pool: Pool, before: int, size: int) -> Iterator[str]:
     """Yield lines that say when the autoscaler will undo the change from `before` to `size`, and how to prevent it."""
     rule = pool.autoscale or {}
-    if rule and size > pool.size.minimum:
+    change = find_next_change(pool.schedule, time.time()) if pool.schedule else None
+    if change:
+        then = change.after if pool.follows_tasks else Limits(change.after.minimum, change.after.minimum)
+        yield f"its schedule gives it {then} from {change.time}"
+    if rule and size > pool.limits_at(time.time()).minimum:
         if pool.follows_tasks:
             idle = spell_duration(rule["idle"])
             when = f"the autoscaler removes machines again if tasks have not needed them for {idle} or longer"
@@ -148,9 +162,13 @@ def _check_bounds(pool: Pool, size: int) -> None:
     if pool.size.fixed:
         fix = "add --write to change it there"
         raise UsageError("the inventory sets the size of the pool with `count`", where=pool.name, fix=fix)
-    if not pool.size.minimum <= size <= pool.size.maximum:
-        bounds = f"{pool.size.minimum} to {pool.size.maximum}"
+    least, most = pool.limits_at(time.time())
+    if not least <= size <= most:
+        bounds = f"{least} to {most}"
         fix = "choose a size in this range, or change min and max in the inventory"
+        if pool.schedule:
+            bounds += " at this time"
+            fix = "choose a size in this range, or change the pool's `schedule` in the inventory and run `bootstrap up`"
         raise UsageError(f"{size} is outside the pool's range of {bounds}", where=pool.name, fix=fix)
 
 

@@ -27,6 +27,7 @@ def up(session: Session, console: Console, *, build: bool = True, wait: bool = T
         expect_leftovers(run.plan)
         run.apply_plan()  # `apply_confirmed` in applying.py lists its phases, which `roll` and `scale` share
         run.refuse_skipped_stacks()
+        run.check_time_zones()
         run.warn_of_empty_volumes()
         run.renew_outdated_machines()
         run.wait_until_healthy()

@@ -22,6 +22,7 @@ from bootstrap.core.phases.confirming import confirm_plan, make_plan
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.network import prove_containers, starts_tasks
 from bootstrap.core.phases.reporting import report_versions, warn_of_unapplied, warn_of_unrestored
+from bootstrap.core.phases.time_zones import require_time_zones
 from bootstrap.core.phases.waiting import wait_until_healthy
 from bootstrap.core.plan.unapplied import refuse_skipped
 from bootstrap.core.session import Session
@@ -116,6 +117,10 @@ class UpRun:
         `refuse_impossible_plan` cannot detect that if no manager responded, because the first plan then has no stacks.
         """
         require_possible(refuse_skipped(self.applied))
+
+    def check_time_zones(self) -> None:
+        """Raise BootstrapError if a manager does not know the zone of a pool's schedule."""
+        require_time_zones(self.session, self.console)
 
     def warn_of_empty_volumes(self) -> None:
         """Warn if no data was restored.

@@ -163,7 +163,8 @@ def kept_options(cluster: Cluster, view: View) -> Iterator[Note]:
 
 def ignored_sizes(cluster: Cluster, provider: Provider) -> Iterator[Note]:
     """Yield a note for each pool without an autoscaler that has another size than its `desired`."""
-    pools = [pool for pool in cluster.pools if not pool.autoscale and pool.size.desired != pool.size.minimum]
+    pools = [pool for pool in cluster.pools if not (pool.autoscale or pool.schedule)]
+    pools = [pool for pool in pools if pool.size.desired != pool.size.minimum]
     sizes = provider.sizes() if pools else {}
     for pool in pools:
         size = min(max(sizes[pool.name], pool.size.minimum), pool.size.maximum)

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 from bootstrap.agent.health import Note, Problem
 from bootstrap.agent.health.job_runs import has_open_job
-from bootstrap.agent.health.services import judge_service, note_progress
+from bootstrap.agent.health.services import is_stopped, judge_service, note_progress
 from bootstrap.agent.health.stacks import note_updating
 from bootstrap.agent.protocol.answers import ServiceSummary
 from bootstrap.agent.protocol.status import ProblemEntry
@@ -29,6 +29,7 @@ class JudgedServices:
     busy: Sequence[ServiceSummary] = ()  # services with an update or a job that the command waits for
     rolled_back: Sequence[str] = ()  # the names of the services that swarm has rolled back after an error
     final: Sequence[ProblemEntry] = ()  # the problems that swarm will not solve, so that waiting is useless
+    stopped: Sequence[ServiceSummary] = ()  # services with tasks that wait for the schedule of their pool
 
     @classmethod
     def of(cls, facts: InventoryFacts, services: Sequence[ServiceSummary]) -> JudgedServices:
@@ -41,8 +42,10 @@ class JudgedServices:
         for stack in facts.stacks:
             rolled_back += [name for name, error in stack["rolled_back"].items() if error]
         final = [problem.as_json() for problem in problems.values() if problem.final]
-        busy = [service for service in services if service["rollout"] or _awaits_job(facts, service)]
-        return cls(by_name=by_name, problems=problems, busy=busy, rolled_back=rolled_back, final=final)
+        stopped = [service for service in services if is_stopped(facts, service)]
+        working = (service for service in services if service not in stopped)
+        busy = [service for service in working if service["rollout"] or _awaits_job(facts, service)]
+        return cls(by_name, problems, busy=busy, rolled_back=rolled_back, final=final, stopped=stopped)
 
     def note_open_work(self, facts: InventoryFacts) -> Iterator[Note]:
         """Yield a note about each unfinished update and job.
@@ -53,7 +56,7 @@ class JudgedServices:
         services = [service for service in self.by_name.values() if not _is_repetition(facts, service)]
         yield from note_progress(facts, services)
         for service in services:
-            if service["rollout"]:
+            if service["rollout"] and service not in self.stopped:
                 yield note_updating(facts, service["name"])
 
     @property

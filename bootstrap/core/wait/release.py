@@ -230,7 +230,8 @@ class Release:
         Returns `document` with the state SUCCEEDED for the recorded releases.
         """
         reports = self._last_facts.stacks if self._last_facts else ()
-        stacks = [stack["name"] for stack in reports if stack["awaits_result"]]
+        unproven = {service["stack"] for service in self.services.stopped}
+        stacks = [stack["name"] for stack in reports if stack["awaits_result"] and stack["name"] not in unproven]
         return with_state(document, self._record_results(stacks, has_succeeded=True), SUCCEEDED)
 
     def record_failure(self, document: Status) -> None:

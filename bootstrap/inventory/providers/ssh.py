@@ -115,6 +115,7 @@ class Ssh(InventoryProvider):
             "tags",
             "spot",
             "autoscale",
+            "schedule",
             "public",
             "open",
             "target_groups",

@@ -50,13 +50,14 @@ def check_entry(draft: Draft) -> Iterator[Flaw]:
 
 def _check_autoscale(name: str, pool: PoolBlock, provider: InventoryProvider) -> Iterator[Flaw]:
     """Warn of an autoscaled pool, unless the provider ignores `autoscale` or the user has a load balancer for it."""
-    if pool.autoscale is None or "autoscale" in provider.ignored_keys or (pool.target_groups and provider.has_firewall):
+    key = "schedule" if pool.schedule and not pool.autoscale else "autoscale"
+    if getattr(pool, key) is None or key in provider.ignored_keys or (pool.target_groups and provider.has_firewall):
         return
     what = "the entry nodes are autoscaled without a load balancer, so DNS misses new nodes and keeps removed ones"
     hint = "give the pool a fixed `count`"
     if provider.has_firewall:
         hint = f"set https.load_balancer: true, or {hint}"
-    yield Flaw("W096", ("pools", name, "autoscale"), what, hint)
+    yield Flaw("W096", ("pools", name, key), what, hint)
 
 
 def _check_sources(loc: Loc, group: Group) -> Iterator[Flaw]:

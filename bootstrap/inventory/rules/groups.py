@@ -60,7 +60,7 @@ def _count_most(group: Group) -> int:
     if group.hosts:
         return len(group.hosts)
     if isinstance(group, PoolBlock) and group.max:
-        return group.max
+        return max([group.max, *(entry.max or 0 for entry in group.schedule or ())])
     return group.count or 0
 
 

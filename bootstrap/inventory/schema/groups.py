@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 
 from bootstrap.inventory.diagnostics import InvalidValue
 from bootstrap.inventory.schema.blocks import Block, Notation, Within, field, wrong_scalar, wrong_type
+from bootstrap.inventory.schema.schedule import WindowBlock
 from bootstrap.inventory.schema.value_types import (
     AuthorizedKey,
     BootTime,
@@ -349,6 +350,7 @@ NOT_ON_MANAGERS = {
     "max": "the number of managers is fixed",
     "desired": "the number of managers is fixed",
     "autoscale": "an autoscaler would break the quorum",
+    "schedule": "the number of managers is fixed",
     "spot": "losing several spot machines would break the quorum",
     "warm": "managers are never kept in reserve",
     "data": "a replaced manager runs beside its successor for a while",
@@ -422,6 +424,9 @@ class PoolBlock(GroupBlock):
     )
     autoscale: AutoscaleBlock | None = field(
         default=None, description="Adjust the number of machines between min and max automatically."
+    )
+    schedule: Annotated[ListOf[WindowBlock], Within(most=50)] | None = field(
+        default=None, description="Other limits than min and max at certain times. Not with `autoscale.cpu`."
     )
     warm: Count | None = field(
         default=None, description="Number of stopped machines that are kept in reserve and started first (aws and gcp)."

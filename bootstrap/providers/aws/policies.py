@@ -68,6 +68,7 @@ class Scope:
     settings: AwsSettings
     registries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     scales: bool = False  # whether the leader changes the size of a pool
+    scheduled: tuple[str, ...] = ()  # the only pools that it resizes, if it does so only for their schedules
     repairs: bool = False  # whether the leader replaces workers that do not work
     reserves: bool = False  # whether a pool has machines in reserve
     disks: bool = False  # whether a pool has data disks
@@ -99,7 +100,8 @@ class Scope:
             account,
             settings,
             registries=cluster.registries,
-            scales=cluster.follows_tasks,
+            scales=cluster.resizes_pools,
+            scheduled=() if cluster.follows_tasks else tuple(pool.name for pool in cluster.pools if pool.schedule),
             repairs=cluster.repairs,
             reserves=any(reserve_of(pool) for pool in cluster.pools),
             disks=any(pool.data for pool in cluster.pools),
@@ -143,7 +145,11 @@ class Scope:
     @property
     def pools(self) -> str:
         """The ARN pattern of the Auto Scaling groups of all worker pools."""
-        return self.arn("autoscaling", f"autoScalingGroup:*:autoScalingGroupName/{pool_group(self.cluster, '*')}")
+        return self.pool("*")
+
+    def pool(self, name: str) -> str:
+        """Return the ARN pattern of the Auto Scaling group of one pool."""
+        return self.arn("autoscaling", f"autoScalingGroup:*:autoScalingGroupName/{pool_group(self.cluster, name)}")
 
     def role(self, role: Role) -> str:
         """Return the ARN of the role that bootstrap creates for machines of this role."""
@@ -221,7 +227,8 @@ def manager_policy(scope: Scope) -> Document:
         *_assuming(scope, Role.MANAGER),
     ]
     if scope.scales:
-        statements.append(allow("Scale", list(_SCALING), scope.pools, tagged))  # not the groups of the managers
+        groups = [scope.pool(name) for name in scope.scheduled] or scope.pools
+        statements.append(allow("Scale", list(_SCALING), groups, tagged))  # not the groups of the managers
         statements.append(allow("Refusals", "autoscaling:DescribeScalingActivities", "*", in_region))
     if scope.repairs:
         statements.append(allow("Repair", _TERMINATE, _list_worker_groups(scope), tagged))

@@ -48,7 +48,7 @@ def pulls_with_own_login(cluster: Cluster) -> bool:
 
 def has_tag(cluster: Cluster) -> bool:
     """Return whether the swarm's leader changes groups, which then need the cluster's tag."""
-    return cluster.follows_tasks or cluster.repairs
+    return cluster.resizes_pools or cluster.repairs
 
 
 def held_permissions(gcp: Gcp, asked: Collection[str]) -> set[str]:

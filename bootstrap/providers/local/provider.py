@@ -325,9 +325,9 @@ class LocalProvider(LocalDisks):
 
         They are stored as `GroupRecord.scaling`.
         """
-        if not (pool.follows_tasks or self.cluster.repairs):
+        if not (pool.is_resized or self.cluster.repairs):
             return None
-        limits = {"min": pool.size.minimum, "max": pool.size.maximum} if pool.follows_tasks else {}
+        limits = {"min": pool.size.minimum, "max": pool.size.maximum} if pool.is_resized else {}
         return {
             **limits,
             "zones": zones_of(pool, self.cluster.zones),

@@ -101,7 +101,7 @@ def _wanted_group(
         spot=_describe_spot(pool.spot),
         cpu=autoscale.get("cpu"),
         only_adds=bool(autoscale.get("cpu") and autoscale.get("tasks")),
-        pinned=bool(autoscale.get("tasks")),
+        pinned=pool.is_resized,
         target_groups=targets_of(cluster, pool),
         departure=departure_time(pool.timeouts.drain),
         reserve=fleet.reserve_of(pool),

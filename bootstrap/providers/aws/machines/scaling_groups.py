@@ -80,7 +80,7 @@ class ScalingGroup(Resource):
         **GROUP_KEYS,
         "machines": InventoryKey("{pool}.machines"),
         "spot": InventoryKey("{pool}.spot"),
-        "pinned": InventoryKey("{pool}.autoscale.tasks"),
+        "pinned": InventoryKey("{pool}.autoscale.tasks or schedule"),
         "target_groups": InventoryKey("{pool}.target_groups"),
         "arrival": InventoryKey("{pool}.timeouts.boot", spell_duration),
         "departure": InventoryKey("timeout of the drain hook", spell_duration),

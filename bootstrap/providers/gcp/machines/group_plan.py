@@ -77,7 +77,7 @@ def _managers(cluster: Cluster, context: GcpContext, zone: str, size: int) -> In
 
 def _pool(cluster: Cluster, context: GcpContext, pool: Pool, zones: tuple[str, ...]) -> InstanceGroup:
     autoscale = pool.autoscale if pool.autoscale and not pool.size.fixed else {}
-    leader = bool(autoscale.get("tasks"))
+    leader = pool.is_resized and not pool.size.fixed
     cpu = autoscale.get("cpu")
     if leader and cpu == NO_GROWTH_TARGET:  # an existing group with this target is read as one without `cpu`
         cpu = None
@@ -120,7 +120,8 @@ def existing_groups(
     for group in groups:
         is_tagged = group.name in tagged
         settings = pools.get(group.pool, {})
-        leader = is_tagged and ("scale" in settings or "repair" not in settings)  # else its tag is only for repairs
+        is_resized = "scale" in settings or "schedule" in settings or "repair" not in settings
+        leader = is_tagged and is_resized  # else its tag is only for repairs
         resource = _existing(context, group, scalers.get(group.name, {}), leader=leader)
         own_backends = tuple(sorted(backends.get(group.name, ())))
         existing.append(replace(resource, tagged=is_tagged, backends=own_backends, control=control))

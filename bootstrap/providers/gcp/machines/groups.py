@@ -5,7 +5,7 @@ A pool's size is decided in one of four ways:
 
 - By the inventory (`fixed`). The group has no autoscaler.
 - By Google, for the CPU load (`cpu` without `leader`). The autoscaler is on.
-- By the swarm's leader, for pending tasks (`leader`). The autoscaler is off.
+- By the swarm's leader, for pending tasks or a schedule (`leader`). The autoscaler is off.
 - By hand. The autoscaler is off, and only records the limits.
 
 The cluster's tag allows the leader to resize a group, and to replace its machines.
@@ -80,7 +80,7 @@ class InstanceGroup(Resource):
     immutable: ClassVar[frozenset[str]] = frozenset({"zones"})  # see `zones_by_pool`
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         **GROUP_KEYS,
-        "leader": InventoryKey("{pool}.autoscale.tasks"),
+        "leader": InventoryKey("{pool}.autoscale.tasks or schedule"),
         "backends": InventoryKey("{pool}.target_groups"),
         "preparation": InventoryKey("time to prepare a machine for the reserve", spell_duration),
     }

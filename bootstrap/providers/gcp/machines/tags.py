@@ -138,7 +138,7 @@ class Tag(Resource):
 
 def drop_ungrantable_repairs(cluster: Cluster, context: GcpContext, control: Control | None) -> Cluster:
     """Return the cluster without repairs if only they need a new tag, and the user may not create one."""
-    if not cluster.repairs or cluster.follows_tasks or _changes_groups(control):
+    if not cluster.repairs or cluster.resizes_pools or _changes_groups(control):
         return cluster
     if held_permissions(context.gcp, _CREATING) >= _CREATING:
         return cluster
@@ -225,7 +225,7 @@ def _may_exist(cluster: Cluster, context: GcpContext, control: Control | None) -
 
 def _changes_groups(control: Control | None) -> bool:
     """Return whether the leader may change a group. `up` records this before it creates the tag."""
-    return any("scale" in pool or "repair" in pool for pool in (control or NO_CONTROL)["pools"].values())
+    return any(pool.keys() & {"scale", "schedule", "repair"} for pool in (control or NO_CONTROL)["pools"].values())
 
 
 def _member(cluster: Cluster) -> str:

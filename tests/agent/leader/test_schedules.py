@@ -1,0 +1,122 @@
+"""The leader applies the schedule of a pool, with the simulated clock, scheduler and cloud of test_scaling.py."""
+
+import time
+
+import pytest
+
+from bootstrap.agent.protocol.schedule import DAYS
+from tests.agent.backups.homes import home
+from tests.agent.leader.test_scaling import BOOT, IDLE, cloud  # noqa: F401 - a fixture
+
+# ruff: noqa: F811 - the fixture is a parameter
+
+
+def add_window(cloud, least, most, minutes=4, zone="UTC"):
+    """Give the pool other limits from now on. They end within the last of these minutes."""
+    now = cloud.cluster.clock.wall()
+    start, end = (time.strftime("%H:%M", time.gmtime(moment)) for moment in (now, now + 60 * minutes))
+    window = {"days": list(DAYS), "from": start, "until": end, "zone": zone, "min": least, "max": most}
+    cloud.cluster.control["pools"]["web"]["schedule"] = {"min": 1, "max": 6, "windows": [window]}
+
+
+def without_tasks(cloud):
+    del cloud.cluster.control["pools"]["web"]["scale"]
+
+
+@pytest.mark.parametrize("follows_tasks", [True, False])
+def test_a_pool_has_the_minimum_of_a_window_until_it_ends(cloud, follows_tasks):
+    if not follows_tasks:
+        without_tasks(cloud)
+    add_window(cloud, 3, 6)
+    cloud.run(170)
+    assert (len(cloud.workers()), cloud.asked) == (3, [3])
+    assert cloud.decisions() == ["scale web=3 from 1: its schedule now allows 3 to 6 machines"]
+
+    cloud.run(70 + IDLE + 45)
+    assert len(cloud.workers()) == cloud.size == 1
+
+
+@pytest.mark.parametrize("follows_tasks", [True, False])
+def test_a_maximum_of_0_stops_tasks_until_the_window_ends(cloud, follows_tasks):
+    if not follows_tasks:
+        without_tasks(cloud)
+    cloud.replicas = 2
+    add_window(cloud, 0, 0)
+    cloud.run(170)
+    assert (cloud.size, cloud.waiting(), cloud.asked) == (0, 2, [])
+
+    cloud.run(70 + BOOT + 45)
+    assert (cloud.size, cloud.waiting()) == (1, 0)
+
+
+def test_a_task_without_reservations_keeps_no_node(cloud):
+    (node,) = (key for key, node in cloud.swarm.nodes.items() if node["Spec"]["Role"] == "worker")
+    cloud.swarm.services.append({"ID": "U", "Spec": {"Name": "web", "Mode": {"Replicated": {"Replicas": 2}}}})
+    cloud.swarm.tasks += [{"ServiceID": "U", "NodeID": node, "Status": {"State": "running"}, "Spec": {}}] * 2
+    add_window(cloud, 0, 0)
+    cloud.run(170)
+
+    assert cloud.size == 0
+
+
+@pytest.mark.parametrize("kind", ["home", "anonymous", "mount", "job"])
+def test_a_node_with_data_or_a_job_stays_above_the_maximum(cloud, kind):
+    (instance,) = cloud.workers()
+    (node,) = (key for key, node in cloud.swarm.nodes.items() if node["Spec"]["Role"] == "worker")
+    mounts = [{"Type": "volume", "Source": "rows", "Target": "/rows"}] if kind == "mount" else []
+    if kind == "home":
+        cloud.cluster.control["homes"] = {"rows": home(node, id=instance)}
+    elif kind == "anonymous":
+        cloud.replicas = 1
+        cloud.anonymous = {"api": "/var/lib/postgresql/data"}
+    else:
+        mode = {"ReplicatedJob": {}} if kind == "job" else {"Replicated": {"Replicas": 2}}
+        spec = {"ContainerSpec": {"Mounts": mounts}}
+        cloud.swarm.services.append({"ID": "D", "Spec": {"Name": "db", "Mode": mode}})
+        cloud.swarm.tasks += [{"ServiceID": "D", "NodeID": node, "Status": {"State": "running"}, "Spec": spec}] * 2
+    cloud.size = 2
+    cloud.run(BOOT + 10)
+    add_window(cloud, 0, 0)
+    cloud.run(170)
+
+    assert cloud.workers() == [instance]
+
+
+def test_no_machine_leaves_while_a_command_runs(cloud):
+    cloud.busy = True
+    add_window(cloud, 0, 0, minutes=10)
+    cloud.run(170)
+    assert cloud.size == 1
+
+    cloud.busy = False
+    cloud.run(30)
+    assert cloud.size == 0
+
+
+def test_a_size_that_a_person_has_set_lasts_until_the_limits_change(cloud):
+    without_tasks(cloud)
+    add_window(cloud, 2, 6, minutes=6)
+    cloud.run(20)
+    cloud.size = 4
+    cloud.run(250)
+    assert (cloud.size, cloud.cluster.control["scheduled"]) == (4, {"web": [2, 6]})
+
+    cloud.run(150)
+    assert cloud.size == 1
+
+
+def test_a_new_leader_completes_the_change_that_an_earlier_one_has_missed(cloud):
+    without_tasks(cloud)
+    cloud.size = 3
+    add_window(cloud, 1, 5, minutes=10)
+    cloud.cluster.control["scheduled"] = {"web": [3, 6]}
+    cloud.run(200)
+
+    assert (cloud.size, cloud.cluster.control["scheduled"]) == (1, {"web": [1, 5]})
+
+
+def test_an_unknown_zone_changes_nothing(cloud):
+    add_window(cloud, 0, 0, zone="Mars/Olympus")
+    cloud.run(170)
+
+    assert cloud.size == 1
