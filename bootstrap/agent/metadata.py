@@ -133,6 +133,10 @@ class Metadata:
         """
         return None
 
+    def find_request_time(self, instance: str) -> str:
+        """Return when its group has asked for the machine, as of the last call of `machines`; "" if that is unknown."""
+        return (self.starts() or {}).get(instance, "")
+
     def read_console(self, machine: Machine) -> str:
         """Return the end of a machine's console. Only managers may call this. Raises MetadataUnavailable."""
         del machine
@@ -376,6 +380,7 @@ class LocalMetadata(Metadata):
     def __init__(self, url: str, timeout: float = 5.0) -> None:
         self._host = url.split("//", 1)[-1].rstrip("/")
         self._timeout = timeout
+        self._created: dict[str, str] = {}  # by instance
 
     def identity(self) -> Machine:
         return parse(self._get("identity"))
@@ -386,7 +391,12 @@ class LocalMetadata(Metadata):
         listed = self._get("instances").get("instances")
         if not isinstance(listed, list):
             raise MetadataUnavailable("the list of instances is malformed", where=self._host)
-        return {machine.instance: machine for machine in map(parse, listed)}
+        machines = {machine.instance: machine for machine in map(parse, listed)}
+        self._created = {raw["instance"]: raw.get("created", "") for raw in listed}
+        return machines
+
+    def find_request_time(self, instance: str) -> str:
+        return self._created.get(instance, "")
 
     def read_console(self, machine: Machine) -> str:
         return str(self._get(f"console/{machine.instance}").get("text"))

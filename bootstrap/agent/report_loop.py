@@ -19,6 +19,7 @@ from .context import Context
 from .engine import routes
 from .engine.api import SOCKET, Engine
 from .errors import Attempts
+from .files import read_file
 from .identity import unit as identity
 from .logs import state as logs_state
 from .loops import list_stalled
@@ -157,6 +158,7 @@ class Reporter:
             "anonymous": self._tasks.anonymous,
             "hidden_routes": routes.find_hidden(context.paths),
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
+            "booted": _find_boot(context),
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,
@@ -174,6 +176,16 @@ class Reporter:
 def _is_current(listener: Listener, manager: Local | None) -> bool:
     """Return whether the listener is still right for this node. Without a quorum, its engine reports no swarm ID."""
     return manager is not None and manager.address == listener.address and manager.swarm_id in ("", listener.swarm)
+
+
+def _find_boot(context: Context) -> str:
+    """Return the time stamp of the first process's start, or "" if it is unknown. Hosts on `local` share a kernel."""
+    try:
+        ticks = int(read_file(context.paths.at("/proc/1/stat")).rpartition(")")[2].split()[19])
+        uptime = float(read_file(context.paths.at("/proc/uptime")).partition(" ")[0])
+    except (ValueError, IndexError):
+        return ""
+    return format_stamp(context.clock.wall() - uptime + ticks / os.sysconf("SC_CLK_TCK"))
 
 
 def _find_engine_start(context: Context) -> str:

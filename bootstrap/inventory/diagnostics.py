@@ -27,7 +27,7 @@ WRONG_RESULT = "E062"  # a stack would not run as its files say. It may run alre
 UNUSED_SNIPPET = "W099"  # an HTTPS site may lack its access rules
 # The cluster would not be what the inventory says, or would expose a secret. These stop only the commands that apply
 # the inventory, and an error stops all.
-BLOCKING_WARNINGS = frozenset({"W036", "W044", "W054", "W063", "W081", "W092", "W095", UNUSED_SNIPPET})
+BLOCKING_WARNINGS = frozenset({"W036", "W044", "W054", "W063", "W081", "W092", "W095", "W188", UNUSED_SNIPPET})
 
 
 @dataclass(frozen=True, slots=True)

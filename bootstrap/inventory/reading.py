@@ -56,6 +56,7 @@ from bootstrap.inventory.rules.identity import check_backup_identity, check_iden
 from bootstrap.inventory.rules.ingress import check_ingress, choose_ingress
 from bootstrap.inventory.rules.logs import check_logs
 from bootstrap.inventory.rules.schedule import check_schedules
+from bootstrap.inventory.rules.subnets import check_subnets
 from bootstrap.inventory.rules.user_data import check_user_data
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.inventory.selection import list_foreign
@@ -266,6 +267,7 @@ def _size_ingress(cluster: Cluster, draft: Draft, report: Report) -> Cluster:
         needed += count_in_ingress({reading.stack.name: reading.merged for reading in draft.stacks}, cluster)
     cluster = replace(cluster, ingress=choose_ingress(cluster, needed))
     report.add_all(check_ingress(cluster, needed))
+    report.add_all(check_subnets(cluster))
     return cluster
 
 

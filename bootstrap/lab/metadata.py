@@ -155,7 +155,8 @@ def _instances(host: HostRecord, roster: Roster) -> Response:
         return plain(403, "only managers may list the instances")
     instances = []
     for listed, state in roster.states():
-        instances.append({**_describe_host(listed), "state": state, "others": " ".join(roster.others(listed))})
+        others = " ".join(roster.others(listed))
+        instances.append({**_describe_host(listed), "state": state, "others": others, "created": listed.created})
     return document({"instances": instances})
 
 

@@ -110,6 +110,17 @@ class OnlyDeleted(Resource):
 
 
 @runtime_checkable
+class HasScheduledActions(Protocol):
+    """A pool's group, whose limits the cloud itself can change at certain times."""
+
+    @property
+    def pool(self) -> str: ...
+
+    def list_scheduled_actions(self) -> list[str]:
+        """Return the names of the actions that set a limit; [] if they cannot be read."""
+
+
+@runtime_checkable
 class Billed(Protocol):
     """A resource with a setting that a cloud bills, and that the inventory does not name."""
 

@@ -40,7 +40,7 @@ def test_stopped_services_are_healthy_and_cause_no_alert():
     notes = {note["code"]: note["message"] for note in status["notes"]}
 
     assert (status["problems"], list_alerts(scene)) == ([], set())
-    assert notes["schedule"] == "pool web may have 0 machines now, and 1 to 3 machines from Sun 02:46 UTC"
+    assert notes["schedule"] == "the schedule of pool web allows 0 machines now, and 1 to 3 machines from Sun 02:46 UTC"
     assert notes["schedule_stopped"] == "the schedule of pool web has stopped tasks of app_db"
     assert (status["pools"]["web"]["max"], status["services"][0]["needs_action"]) == (0, False)
 

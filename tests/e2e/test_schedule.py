@@ -1,5 +1,6 @@
 """A schedule grows a pool, empties it and lets it return, while the node of a database stays."""
 
+import re
 from datetime import datetime, timedelta
 from zoneinfo import ZoneInfo
 
@@ -11,6 +12,7 @@ from tests.e2e.test_autoscaling import IMAGE
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(1500)]
 
 ZONE = "Europe/Berlin"
+BOOT = r"requested [\d:]+ UTC, booted \+(\d+) s, engine running \+(\d+) s, joined \+(\d+) s, active \+(\d+) s"
 INVENTORY = """\
 version: 2
 cluster: hours
@@ -78,17 +80,24 @@ def test_a_pool_grows_stops_and_returns_while_a_database_stays(tmp_path):
         face.run("plan", str(face.file), "--detailed-exitcode")
         face.run("roll", str(face.file), "--yes")
         assert "at this time" in face.run("scale", str(face.file), "web=1", code=2).stderr
-        print(face.run("status", str(face.file), "--services").stdout)  # noqa: T201
 
         # A release does not wait for the morning, which then comes without a command.
         (tmp_path / "app.yml").write_text(STACK % 8888)
         face.file.write_text(INVENTORY % {"web": window(-60, 2, "max: 0"), "db": night})
         done = face.run("up", str(face.file), "--yes")
-        print(done.stdout, done.stderr)  # noqa: T201
         assert "has stopped tasks of app_web" in done.stdout
         status = eventually("the pool has returned", lambda: has_web_nodes(1), 400)
         eventually("its tasks run", lambda: running(face) == {"app_web": 2, "app_db": 1}, 120)
         assert nodes(status, "db") == database
-        print(face.run("events", str(face.file)).stdout)  # noqa: T201
+
+        boots = [event for event in face.json("events")["events"] if event["what"] == "boot"]
+        print(boots)  # noqa: T201
+        assert {"hours-managers-a-1", "hours-web-2", *database} <= {event["node"] for event in boots}
+        for event in boots:
+            seconds = [int(number) for number in re.fullmatch(BOOT, event["detail"]).groups()]
+            assert seconds == sorted(seconds)
+
+        face.ssh("hours-managers-a-1", "rm", f"/usr/share/zoneinfo/{ZONE}")
+        assert f"does not know the time zone {ZONE}" in face.run("up", str(face.file), "--yes", code=1).stderr
     finally:
         face.run("down", str(face.file), "--yes", "--purge", code=None)

@@ -36,6 +36,7 @@ def machine_state(**changed):
 
 def machine_report(**changed):
     return {
+        "booted": "",
         "engine_started": "",
         "tasks": {},
         "endings": {},

@@ -86,3 +86,25 @@ def test_more_than_a_thousand_workers_are_a_warning_that_strict_ignores(tmp_path
 
     assert len(list_warnings(reading, "W187")) == warnings
     assert {problem.as_error().severity for problem in reading.diagnostics if problem.code[:3] == "W18"} == {"remark"}
+
+
+@pytest.mark.parametrize(
+    ("more", "is_refused"),
+    [
+        ("networks: {a: {}, b: {}}", False),  # with `ingress` and the stack's network
+        ("networks: {a: {}, b: {}, c: {}}", True),
+        ("networks: {a: {}, b: {}, c: {subnet: 10.77.0.0/24}}", False),
+    ],
+)
+def test_the_address_pool_needs_a_subnet_for_each_network(tmp_path, more, is_refused):
+    reading = read(tmp_path, 2, {}, f"swarm: {{address_pool: 10.200.0.0/22}}\n{more}")
+
+    expected = ["address_pool 10.200.0.0/22 has 4 subnets of /24, but the networks need 5 with `ingress`"]
+    assert list_warnings(reading, "W188") == (expected if is_refused else [])
+    assert bool(reading.for_deployment().errors) == is_refused
+
+
+def test_the_default_address_pool_is_counted_too(tmp_path):
+    networks = json.dumps({f"n{number}": {} for number in range(255)})
+
+    assert list_warnings(read(tmp_path, 2, {}, f"networks: {networks}"), "W188")

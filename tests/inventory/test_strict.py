@@ -60,6 +60,7 @@ WARNINGS = [
     ("W035", AWS + "pools: {web: {min: 0, max: 2, autoscale: {cpu: 60}}}", "min: 0", "min: 1"),
     ("W035", aws("prices: {t3.small: 1}") + "pools: {web: {count: 1, machine: x9.large}}", "t3.small: 1", "x9.large: 1"),
     ("W036", GCP + "pools: {web: {count: 2, spot: 50%}}", "50%", "true"),
+    ("W188", LOCAL + "swarm: {address_pool: 10.200.0.0/23}\nnetworks: {a: {}, b: {}}", "b: {}", "b: {subnet: 10.77.0.0/24}"),
     ("W044", LOCAL + "docker: {daemon: {insecure-registry: [a.test]}}", "registry", "registries"),
     ("W052", AWS + "docker: {version: '25.0.0'}", "25.0.0", "29.1.3"),
     ("W053", AWS + "docker: {version: '29.1.3'}\nnetworks: {n: {encrypted: true}}\npools: {web: {count: 1, docker: {version: '28.0.0'}}}", "28.0.0", "29.1.3"),
@@ -159,7 +160,7 @@ def test_only_a_warning_about_a_wrong_cluster_stops_the_commands_that_apply_it(c
 
     assert reading.cluster, "all that deploys nothing still works"
     assert bool(reading.for_deployment().errors) == (
-        code in {"W036", "W044", "W054", "W063", "W081", "W092", "W095", "W099"}
+        code in {"W036", "W044", "W054", "W063", "W081", "W092", "W095", "W099", "W188"}
     )
 
 

@@ -119,8 +119,10 @@ def read_commands(page: Path, provider: str, name: str) -> list[str]:
 
 
 def _with_checks(commands: Sequence[str], file: str) -> Iterator[str]:
-    """The commands, and a check of the cluster after those that change it."""
+    """The commands, and a check of the cluster after those that change it. The audit trail is read before its deletion."""
     for command in commands:
+        if command.startswith("bootstrap down"):
+            yield f"bootstrap events {file}"  # with the times of each machine's boot
         yield command
         if re.match(rf"bootstrap ({'|'.join(CHECKED)})\b(?!.*--no-wait)", command):
             yield f"bootstrap status {file} --wait 10m"

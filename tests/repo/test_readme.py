@@ -50,6 +50,7 @@ CLAIMED = {
     "test: alerts",
     "test: autoscaling",
     "test: backups",
+    "test: image",
     "test: data",
     "test: logs",
     "test: https",

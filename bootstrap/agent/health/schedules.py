@@ -103,7 +103,7 @@ def note_schedules(facts: Facts) -> Iterator[Note]:
         limits = find_limits(schedule, _now(facts))
         change = find_next_change(schedule, _now(facts))
         if change:
-            message = f"pool {pool} may have {limits} now, and {change.after} from {change.time}"
+            message = f"the schedule of pool {pool} allows {limits} now, and {change.after} from {change.time}"
             yield Note("schedule", None, message, events)
         if stopped := [name for name, cause in list_stopped(facts).items() if cause == pool]:
             yield describe_stop(facts, pool, shorten_list(stopped))

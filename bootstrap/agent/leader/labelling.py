@@ -20,6 +20,7 @@ from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Machines, Node
 
 from . import duties
+from .boot_times import BootTimes
 from .departure_steps import time_to_drain
 from .labels import LabelChange, label_changes
 from .placement import Placement
@@ -32,6 +33,7 @@ class Labelling:
         self._context = context
         self._attempts = attempts  # runs a function, and only logs its error
         self._placement = placement
+        self.boot_times = BootTimes(context)
 
     def label_all(self, control: Control, all_nodes: list[Node], machines: Machines, *, only_new: bool = False) -> None:
         """Give the nodes the labels and the availability that the inventory wants for them."""
@@ -72,6 +74,8 @@ class Labelling:
         reach("reconcile.mark")
         nodes.change(self._context.engine, change.node.id, edit)
         reach("reconcile.marked")
+        if machine is not None and is_new(change.node):
+            self.boot_times.note_active(change.node, machine.instance, machine.hostname)
 
     def forget_labels(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines) -> None:
         """Drop the saved labels of removed nodes that are no longer needed.

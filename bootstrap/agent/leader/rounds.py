@@ -122,6 +122,7 @@ class Rounds:
         yield self._renewals.renew_logins
         yield self._placement.delete_versions  # stored versions of services that no rollback needs
         yield self._renewals.copy_certificates
+        yield self._labelling.boot_times.record
         yield partial(remove_expired, self._context)  # leases on stacks
 
         # Changes of the cluster's members.

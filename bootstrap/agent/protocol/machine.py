@@ -168,6 +168,7 @@ class StalledLoop(TypedDict):
 class MachineReport(MachineState):
     """One report. Its sender is not named here, since the certificate proves who that is."""
 
+    booted: str  # when its init system was started; empty if that is unknown
     engine_started: str  # when the engine was started; empty if that is unknown
     tasks: dict[str, TaskUsage]  # by task ID; `tasks` and `endings` are cut short if the report gets too large
     endings: dict[str, Ending]  # by task ID, for as long as the engine keeps the container

@@ -89,7 +89,8 @@ def list_changes(schedule: Schedule, now: float) -> Iterator[Change]:
 
 def describe_window(window: Window) -> str:
     """Return a window in words, such as `sat,sun 00:00-24:00 UTC: 0 machines`."""
-    times = f"{','.join(window['days'])} {window['from']}-{window['until']} {window['zone']}"
+    days = "daily" if len(window["days"]) == len(DAYS) else ",".join(window["days"])
+    times = f"{days} {window['from']}-{window['until']} {window['zone']}"
     return f"{times}: {Limits(window['min'], window['max'])}"
 
 

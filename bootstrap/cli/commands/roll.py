@@ -81,7 +81,7 @@ def command(
     if pool is not None:
         find_pool(session.cluster, pool)  # raises if there is none
     if new_image:
-        return _patch(run, session, pool, choose_images(session, in_place=in_place or reboot), dry_run=dry_run)
+        return _patch(run, session, pool, choose_images(session, pool, in_place=in_place or reboot), dry_run=dry_run)
     renewer = choose_renewer(session.cluster, in_place=in_place, reboot=reboot)
     return _roll(run, file, session, pool, renewer, dry_run=dry_run)
 

@@ -37,11 +37,12 @@ from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.renewing import renew_outdated
 from bootstrap.core.phases.roll import preview_roll
 from bootstrap.core.phases.waiting import wait_until_healthy
+from bootstrap.core.plan.pool_notes import note_scheduled_actions
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.model.cluster import MANAGERS
 from bootstrap.model.resource import Change, Plan
-from bootstrap.providers.images import HasImages
+from bootstrap.providers.images import HasImages, is_family
 from bootstrap.swarm.agents import is_superseded
 
 
@@ -53,8 +54,8 @@ class Patched(NamedTuple):
     replaced: Sequence[dict[str, Any]] = ()  # the old and the new machine of each replacement, for the JSON output
 
 
-def choose_images(session: Session, *, in_place: bool) -> NewImages:
-    """Return the renewer. Raises UsageError if the provider has no images, or for an upgrade `in_place`."""
+def choose_images(session: Session, pool: str | None, *, in_place: bool) -> NewImages:
+    """Return the renewer. Raises UsageError if no image can be newer, or for an upgrade `in_place`."""
     if not isinstance(session.provider, HasImages):
         fix = "upgrade the hosts' packages, then run `bootstrap roll FILE --in-place --reboot`"
         raise UsageError(
@@ -62,6 +63,11 @@ def choose_images(session: Session, *, in_place: bool) -> NewImages:
         )
     if in_place:
         raise UsageError("--new-image replaces machines", fix="leave out --in-place and --reboot")
+    groups = [group for group in session.cluster.groups if pool in {None, group.name}]
+    if not any(is_family(group.image or "") for group in groups):
+        what = f"nothing can be patched, because `image` names a single image for {shorten_list(group.name for group in groups)}"
+        follow = "a family, or on aws `ssm:/path` of a parameter with your present image"
+        raise UsageError(what, fix=f"write {follow}, or another image; then run `bootstrap roll FILE`")
     return NewImages(session.provider)
 
 
@@ -149,9 +155,13 @@ def _plan(session: Session) -> Plan:
 
 def _refuse_changes(session: Session, changes: Iterable[Change], pool: str | None) -> None:
     """Raise BootstrapError if a replacement would also apply one of the changes, which may be from an old checkout."""
-    if keys := [change.resource.key for change in changes if _comes_with_replacement(change, pool)]:
+    if refused := [change for change in changes if _comes_with_replacement(change, pool)]:
+        keys = [change.resource.key for change in refused]
         what = f"new machines would get more than a new image, because these differ from the inventory: {shorten_list(keys)}"
         fix = "read `bootstrap plan FILE`, apply it with `bootstrap up FILE`, then run the same command again"
+        if note := next(note_scheduled_actions(refused), None):
+            what += f"; {note.message}"
+            fix = note.fix
         raise BootstrapError(what, where=session.cluster.name, fix=fix, code="not_applied")
 
 

@@ -53,6 +53,8 @@ def scaling_rules(cluster: Cluster, control: Control | None) -> Iterator[Note]:
         rule = wanted[pool.name].get("scale")
         if rule and rule != present.get(pool.name, {}).get("scale"):
             sizes = f"pool {pool.name} has {rule['min']} to {rule['max']} machines"
+            if pool.schedule:
+                sizes += " outside its schedule"
             idle = spell_duration(rule["idle"])
             message = f"{sizes}: more while tasks wait for room, fewer if some are not needed for {idle}"
             yield Note("autoscale", None, message, f"`bootstrap events {cluster.file}` lists each change")

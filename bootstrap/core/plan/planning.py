@@ -55,6 +55,7 @@ from bootstrap.core.plan.listing import (
     without_leaving,
 )
 from bootstrap.core.plan.notes import mixed_engines, newer_agent, note_new_containers, with_notes
+from bootstrap.core.plan.pool_notes import note_replaced_pools, note_scheduled_actions
 from bootstrap.core.plan.refusals import find_refusals
 from bootstrap.core.plan.summary import summarize_up
 from bootstrap.core.plan.tags import follow_tags
@@ -109,6 +110,8 @@ def plan_up(
         plan = with_projects(plan, survey)  # notes and refusals for stacks that were written for `docker compose`
         plan = with_unseen(plan)  # images whose volumes are unknown
         plan = replace(plan, summary=summarize_up(cluster, provider, listed.desired, listed.instances))
+        on_pools = (*note_replaced_pools(cluster, control, listed.instances), *note_scheduled_actions(plan.changes))
+        plan = replace(plan, notes=(*plan.notes, *(note.as_json() for note in on_pools)))
     return with_notes(plan, cluster, control)
 
 

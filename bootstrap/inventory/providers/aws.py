@@ -43,6 +43,9 @@ SMALLEST_VPC = 24
 ZONES = "abcdefgh"
 RESERVED_ADDRESSES = 5  # addresses that AWS reserves in each subnet
 OTHER_DISK = r"(io|sc|st)\d.*|.*-.*"  # types that need a number of IOPS, are no root disks, or belong to another cloud
+IMAGE_ID = "ami-[0-9a-f]{1,17}"
+IMAGE_PARAMETER = "ssm:"  # followed by the path of a parameter that has the ID of the present image
+OWN_IMAGES = ("ami-", IMAGE_PARAMETER)  # how the values of `image` begin that name no known distribution
 WITHOUT_SSM = ("debian-12", "debian-13")  # published images without the agent of Systems Manager
 NETWORK: Loc = ("aws", "network")
 SSH_PORT = 22
@@ -185,7 +188,7 @@ class AwsSettings(Block):
         default="ssm", description="How bootstrap runs commands on nodes: ssm (Systems Manager) or ssh."
     )
     user: UserName | None = field(
-        default=None, description="Login name for ssh. Needed only for images that are set by ID."
+        default=None, description="Login name for ssh. Needed only for images that are set by ID or parameter."
     )
     network: AwsNetwork = field(default=AwsNetwork(), description="A new VPC, or an existing one.")
     iam: AwsIam | None = field(default=None, description="IAM roles of the nodes.")
@@ -208,7 +211,7 @@ class Aws(InventoryProvider):
     ignored_keys = frozenset({"network_tags"})
     families = ("ubuntu-24.04", "ubuntu-22.04", "debian-12", "debian-13", "al2023")
     default_image = "ubuntu-24.04"
-    image_id = "ami-[0-9a-f]{1,17}"
+    image_id = f"{IMAGE_ID}|{IMAGE_PARAMETER}(/[A-Za-z0-9_.-]+){{1,15}}"
     machine_type = MACHINE_TYPE
     default_machine = "t3.small"
     user_data_limit = 16_384  # bytes, before base64
@@ -499,9 +502,9 @@ def check_ssh(draft: Draft, settings: AwsSettings) -> Iterator[Flaw]:
     """Check for a machine that ssh can reach, a login name for each image, and authorized keys."""
     groups = list(draft.groups())
     images = {name: str(draft.merged(group).get("image") or "") for name, _, group in groups}
-    by_id = sorted(name for name, image in images.items() if image.startswith("ami-"))  # groups whose image is an ID
+    by_id = sorted(name for name, image in images.items() if image.startswith(OWN_IMAGES))
     if settings.user and (settings.access != "ssh" or not by_id):
-        what = "'user' only has an effect with access: ssh and an image that is set by ID"
+        what = "'user' only has an effect with access: ssh and an image that is set by ID or parameter"
         yield Flaw("W021", ("aws", "user"), what, "remove it")
     if settings.access != "ssh":
         return

@@ -181,7 +181,8 @@ class Layer(Block):
         "local), otherwise active.",
     )
     image: Line | None = field(
-        default=None, description="Image family, such as debian-13, or the provider's ID of an image."
+        default=None,
+        description="Image family, such as debian-13, the provider's ID of an image, or on aws ssm:/path of a parameter with one.",
     )
 
     def settings(self) -> dict[str, Any]:

@@ -271,8 +271,10 @@ def name_parameters(scope: Scope) -> str:
 
 
 def allow_finding_images(scope: Scope) -> Statement:
-    """Allow reading the public parameters with the IDs of the distributions' images."""
-    return allow("Images", "ssm:GetParameter", f"arn:{scope.partition}:ssm:{scope.region}::parameter/aws/service/*")
+    """Allow reading the public parameters with the IDs of the distributions' images, and those that `image` names."""
+    public = f"arn:{scope.partition}:ssm:{scope.region}::parameter/aws/service/*"
+    own = [scope.arn("ssm", f"parameter{path}") for path in scope.image_parameters if not path.startswith("/aws/")]
+    return allow("Images", "ssm:GetParameter", [public, *own] if own else public)
 
 
 def read_references(scope: Scope, names: Sequence[str]) -> list[Statement]:

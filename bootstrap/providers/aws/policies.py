@@ -22,7 +22,7 @@ from typing import Any
 
 from bootstrap.agent.aws.logs import group_name
 from bootstrap.agent.aws.stores import parameter_path
-from bootstrap.inventory.providers.aws import AwsSettings
+from bootstrap.inventory.providers.aws import IMAGE_PARAMETER, AwsSettings
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import disk_group, pool_group
 from bootstrap.model.resource import FieldChange, name_changes
@@ -83,6 +83,7 @@ class Scope:
     security_groups: tuple[str, ...] = ()
     snapshots: tuple[str, ...] = ()
     references: tuple[str, ...] = ()  # parameters with secrets
+    image_parameters: tuple[str, ...] = ()  # the paths of those with the IDs of images
 
     @classmethod
     def of(cls, cluster: Cluster, account: str) -> Scope:
@@ -113,6 +114,7 @@ class Scope:
             target_groups=tuple(sorted(target_groups)),
             security_groups=tuple(sorted(security_groups)),
             snapshots=tuple(sorted(snapshots)),
+            image_parameters=_list_image_parameters(cluster),
             references=tuple(cluster.list_references("ssm")),
         )
 
@@ -237,6 +239,11 @@ def manager_policy(scope: Scope) -> Document:
     if scope.watches_snapshots:
         statements += _watching_snapshots(scope, in_region)
     return document(*statements)
+
+
+def _list_image_parameters(cluster: Cluster) -> tuple[str, ...]:
+    images = {pool.image or "" for pool in cluster.groups}
+    return tuple(sorted(image.removeprefix(IMAGE_PARAMETER) for image in images if image.startswith(IMAGE_PARAMETER)))
 
 
 def _list_worker_groups(scope: Scope) -> list[str]:

@@ -9,6 +9,7 @@ from typing import Any
 from bootstrap.agent.protocol.control import KEYS_MIGRATION, Control
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers.aws import OWN_IMAGES
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.finding import Finding, fail, warn
 from bootstrap.model.ssh_keys import check_lockout
@@ -62,7 +63,7 @@ def _check_keys(cluster: Cluster) -> Iterator[Finding]:
     if authorized.intersection(keys):
         return
     hooks = (*managers.hooks.pre_docker, *managers.hooks.pre_join, *managers.hooks.post_join)
-    has_custom_image = (managers.image or "").startswith("ami-")
+    has_custom_image = (managers.image or "").startswith(OWN_IMAGES)
     has_authority = any("cert-authority" in word for word in authorized)
     what = "the managers' `os.authorized_keys` has no key of your ssh agent, and no default key without a passphrase"
     fix = "load your key with `ssh-add`, or add a line of `ssh-add -L` to `os.authorized_keys`"

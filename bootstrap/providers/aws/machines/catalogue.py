@@ -10,6 +10,7 @@ from datetime import datetime
 from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
+from bootstrap.inventory.providers.aws import IMAGE_ID, IMAGE_PARAMETER
 from bootstrap.providers.images import BootImage
 
 MAX_SUGGESTIONS = 5  # machine types that an error proposes
@@ -51,7 +52,7 @@ class Catalogue:
         self._types: dict[str, str] = {}
 
     def image(self, name: str, machines: Sequence[str]) -> Image:
-        """Return the image for a distribution or an `ami-…`, for these machine types.
+        """Return the image for a distribution, an `ssm:/path` or an `ami-…`, for these machine types.
 
         Raises BootstrapError if they do not match.
         """
@@ -88,6 +89,8 @@ class Catalogue:
             self._types[raw["InstanceType"]] = "arm64" if "arm64" in known else "x86_64"
 
     def _current_image_id(self, family: str, arch: str) -> str:
+        if family.startswith(IMAGE_PARAMETER):
+            return self._read_own_parameter(family.removeprefix(IMAGE_PARAMETER))
         path, words = FAMILIES[family]
         name = path.format(arch=words[arch])
         answer = or_none(lambda: self._aws.call("ssm", "get_parameter", Name=name))
@@ -95,6 +98,15 @@ class Catalogue:
             fix = f"set `image` to an `ami-…`; {self._aws.region} has no parameter {name}"
             raise BootstrapError(f"there is no image {family} for {arch} in this region", fix=fix, code="image_missing")
         return str(answer["Parameter"]["Value"])
+
+    def _read_own_parameter(self, name: str) -> str:
+        """Return the ID in a parameter. Any other value is not shown, since the path may be that of a secret."""
+        answer = or_none(lambda: self._aws.call("ssm", "get_parameter", Name=name))
+        if answer and re.fullmatch(IMAGE_ID, answer["Parameter"]["Value"]):
+            return str(answer["Parameter"]["Value"])
+        what = f"the parameter {name} has no `ami-…`" if answer else f"{self._aws.region} has no parameter {name}"
+        put = f"aws ssm put-parameter --region {self._aws.region} --name {name} --type String --overwrite --value ami-…"
+        raise BootstrapError(what, fix=f"correct `image`, or run `{put}`", code="image_missing")
 
     def _describe_image(self, image: str, arch: str) -> Image:
         images = or_none(lambda: self._aws.call("ec2", "describe_images", ImageIds=[image])["Images"])

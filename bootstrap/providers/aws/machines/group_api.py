@@ -68,6 +68,17 @@ class GroupApi:
         call = partial(self.context.aws.call, "autoscaling", operation, AutoScalingGroupName=self.name, **params)
         self.context.retry(call, _is_temporary, NEW_ROLE_TIMEOUT, POLL_INTERVAL)
 
+    def list_scheduled_actions(self) -> list[str]:
+        """Return the names of the group's scheduled actions that set a limit; [] if they cannot be read."""
+        key = "ScheduledUpdateGroupActions"
+        try:
+            actions = self.context.aws.list_all(
+                "autoscaling", "describe_scheduled_actions", key, AutoScalingGroupName=self.name
+            )
+        except AwsError:  # they only explain a change
+            return []
+        return sorted(action["ScheduledActionName"] for action in actions if action.keys() & {"MinSize", "MaxSize"})
+
     def wait_until(self, what: str, patience: float, test: Callable[[Mapping[str, Any]], bool]) -> None:
         """Wait until `test` accepts the group's description, which is {} once the group is deleted.
 

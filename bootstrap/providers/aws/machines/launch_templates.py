@@ -72,7 +72,7 @@ from bootstrap.providers.fleet import (
     template_digest,
     template_name,
 )
-from bootstrap.providers.images import WITHDRAWN_MEANING, PoolImages
+from bootstrap.providers.images import WITHDRAWN_MEANING, PoolImages, is_family
 from bootstrap.userdata import sent, settings_hash
 
 METADATA_HOP_LIMIT = 1  # hop limit of the metadata service: containers behind a bridge cannot use the machine's role
@@ -358,11 +358,12 @@ def profile_name(cluster: Cluster, role: Role) -> str:
 def existing_templates(context: AwsContext) -> list[LaunchTemplate]:
     """Return the cluster's templates, each as its latest version."""
     templates = read_all(lambda raw: _existing_template(context, raw), describe_templates(context))
-    images = describe_images(context.aws, {template.image_id for template in templates if template.image in FAMILIES})
+    following = [template for template in templates if template.image and is_family(template.image)]
+    images = describe_images(context.aws, {template.image_id for template in following})
     withdrawn = {key for key, image in images.items() if image.is_withdrawn}
     checked = []
     for template in templates:
-        if template.image in FAMILIES and template.image_id in withdrawn:
+        if template in following and template.image_id in withdrawn:
             checked.append(replace(template, withdrawn_image=template.image_id))
         else:
             checked.append(template)

@@ -137,6 +137,9 @@ class ScalingGroup(Resource):
     def _cpu_target(self) -> CpuTarget:
         return CpuTarget(self.cpu, self.only_adds)
 
+    def list_scheduled_actions(self) -> list[str]:
+        return self._api.list_scheduled_actions()
+
     def create(self) -> None:
         """Create the group. Its machines boot immediately."""
         hooks = [departure_hook(self.departure)]
