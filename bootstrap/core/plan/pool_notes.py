@@ -28,7 +28,7 @@ def note_replaced_pools(cluster: Cluster, control: Control | None, machines: Seq
 def note_scheduled_actions(changes: Iterable[Change]) -> Iterator[Note]:
     """Yield a note for each group whose limits the changes set, although the cloud changes them on a schedule too."""
     for change in changes:
-        group = change.old
+        group: object = change.old
         sets_limits = any(field.name in {"minimum", "maximum"} for field in change.fields)
         if sets_limits and isinstance(group, HasScheduledActions) and (actions := group.list_scheduled_actions()):
             message = f"the scheduled action {', '.join(actions)} changes the limits of pool {group.pool}"

@@ -35,7 +35,7 @@ class WindowBlock(Block):
 
     def list_days(self) -> list[str]:
         """Return the names of its days, from Monday on. A range such as fri-mon continues over the weekend."""
-        chosen = set()
+        chosen: set[str] = set()
         for part in self.days.split(","):
             first, _, last = part.strip().partition("-")
             start = DAYS.index(first)
