@@ -57,7 +57,7 @@ def test_instances_lists_every_host_with_its_state(tmp_path: Path) -> None:
         ("prod-web-1", "stopped"),
         ("prod-web-2", "terminating"),
     ]
-    assert set(found[0]) == {"instance", "hostname", "role", "pool", "zone", "address", "state", "others"}
+    assert set(found[0]) == {"instance", "hostname", "role", "pool", "zone", "address", "state", "others", "created"}
 
 
 def test_workers_may_not_list_instances(tmp_path: Path) -> None:

@@ -227,8 +227,8 @@ def _count_by_zone(cluster: Outline, nodes: Sequence[NodeStatus]) -> dict[str, d
 def _describe_pool(pool: PoolOutline, sizes: Mapping[str, int], control: Control | None, now: float) -> PoolStatus:
     size = sizes.get(pool.name, pool.size.desired)
     schedule = (control or NO_CONTROL)["pools"].get(pool.name, {}).get("schedule")
-    least, most = find_limits(schedule, now) if schedule else (pool.size.minimum, pool.size.maximum)
-    return {"size": size, "min": least, "max": most, "follows_tasks": pool.follows_tasks}
+    limits = find_limits(schedule, now) if schedule else pool.size
+    return {"size": size, "min": limits.minimum, "max": limits.maximum, "follows_tasks": pool.follows_tasks}
 
 
 def _may_be_booting(machine: Instance, control: Control | None) -> bool:
