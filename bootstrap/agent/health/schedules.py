@@ -27,7 +27,7 @@ def _now(facts: Facts) -> float:
 
 
 @once
-def _list_schedules(facts: Facts) -> dict[str, Schedule]:
+def list_schedules(facts: Facts) -> dict[str, Schedule]:
     """Return the schedules of the last `up`, by pool."""
     pools = (facts.control or NO_CONTROL)["pools"]
     return {name: pool["schedule"] for name, pool in pools.items() if "schedule" in pool}
@@ -36,7 +36,7 @@ def _list_schedules(facts: Facts) -> dict[str, Schedule]:
 @once
 def is_held_down(facts: Facts, pool: str) -> bool:
     """Return whether the pool has all the machines that its schedule allows now, and these are fewer than usual."""
-    schedule = _list_schedules(facts).get(pool)
+    schedule = list_schedules(facts).get(pool)
     if not schedule:
         return False
     most = find_limits(schedule, _now(facts)).maximum
@@ -45,7 +45,7 @@ def is_held_down(facts: Facts, pool: str) -> bool:
 
 def _list_suitable(facts: Facts, rules: Sequence[str]) -> list[str]:
     """Return the pools with a schedule whose new machines may meet these constraints."""
-    scheduled = (pool for pool in facts.outline.pools if pool.name in _list_schedules(facts))
+    scheduled = (pool for pool in facts.outline.pools if pool.name in list_schedules(facts))
     active = (pool for pool in scheduled if pool.availability == "active")
     return [pool.name for pool in active if may_meet(rules, describe_new(facts, pool, disk=""))]
 
@@ -72,7 +72,7 @@ def list_stopped(facts: Facts) -> dict[str, str]:
 @once
 def _time_since_raise(facts: Facts, pool: str) -> float:
     """Return the seconds since the schedule has last raised a lowered maximum; infinite if it has not."""
-    schedule = _list_schedules(facts)[pool]
+    schedule = list_schedules(facts)[pool]
     now = _now(facts)
     ages = []
     for change in list_changes(schedule, now):
@@ -95,7 +95,7 @@ def describe_stop(facts: Facts, pool: str, services: str) -> Note:
 def note_schedules(facts: Facts) -> Iterator[Note]:
     """Yield each schedule's next change, the services that it has stopped, and what keeps it from being applied."""
     events = f"`{facts.command('events')}` lists all changes"
-    for pool, schedule in _list_schedules(facts).items():
+    for pool, schedule in list_schedules(facts).items():
         if unknown := list_unknown_zones(schedule):
             message = f"the schedule of pool {pool} has no effect: the time zone {unknown[0]} is unknown"
             yield Note("scaling_failed", None, message, advise_zone(facts.up), subject=f"schedule {pool}")
@@ -117,7 +117,7 @@ def advise_zone(up: str) -> str:
 
 def _note_surplus(facts: Facts, pool: str, limits: Limits) -> Iterator[Note]:
     size = facts.sizes.get(pool, 0)
-    earlier = find_limits(_list_schedules(facts)[pool], _now(facts) - _REMOVAL_TIME)
+    earlier = find_limits(list_schedules(facts)[pool], _now(facts) - _REMOVAL_TIME)
     if size > max(limits.maximum, earlier.maximum):
         staying = "a node stays if it has data, runs a job, is down, or if you have drained or promoted it"
         message = f"pool {pool} has the size {size}, although its schedule allows {limits}: {staying}"

@@ -33,14 +33,16 @@ from bootstrap.agent.health.causes import describe_series, find_cure, logs_comma
 from bootstrap.agent.health.job_runs import describe_run, has_open_job, judge_job
 from bootstrap.agent.health.node_values import has_empty_pool
 from bootstrap.agent.health.rollouts import judge_rollout
-from bootstrap.agent.health.schedules import find_stopping_pool
+from bootstrap.agent.health.schedules import find_stopping_pool, list_schedules
 from bootstrap.agent.health.stacks import judge_late
 from bootstrap.agent.protocol.answers import ServiceSummary
 
 
 def is_stopped(facts: Facts, service: ServiceSummary) -> bool:
     """Return whether tasks of the service wait because a schedule has lowered the maximum of their pool."""
-    return service["update"] != "paused" and find_stopping_pool(facts, service["unplaced"]) is not None
+    if not list_schedules(facts) or service["update"] == "paused":
+        return False
+    return find_stopping_pool(facts, service["unplaced"]) is not None
 
 
 def judge_service(facts: Facts, service: ServiceSummary) -> Problem | None:
