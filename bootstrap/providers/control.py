@@ -67,6 +67,7 @@ _POOL_KEYS = {
     "schedule.min": InventoryKey("{pool}.min outside its schedule"),
     "schedule.max": InventoryKey("{pool}.max outside its schedule"),
     "schedule.windows": InventoryKey("{pool}.schedule", lambda windows: "; ".join(map(describe_window, windows))),
+    "repair.has_own_role": InventoryKey("the managers check their permission to repair {pool}"),
     "scale.min": InventoryKey("{pool}.min"),
     "scale.max": InventoryKey("{pool}.max"),
     "scale.idle": InventoryKey("{pool}.autoscale.idle", spell_duration),
@@ -220,6 +221,8 @@ def _pool_settings(pool: Pool, cluster: Cluster) -> dict[str, Any]:
         settings["repair"] = {"after": cluster.repair, "boot": pool.timeouts.boot}
         if cluster.https and cluster.https.pool == pool.name and not cluster.https.load_balancer:
             settings["repair"]["is_entry"] = True
+        if cluster.has_own_roles:
+            settings["repair"]["has_own_role"] = True
     if pool.spread is not None:
         settings["spread"] = pool.spread
     if pool.spread and autoscale.get("cpu"):

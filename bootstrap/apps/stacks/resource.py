@@ -1,13 +1,4 @@
-"""Describe each stack as a resource of a plan, and deploy it through the agent, bootstrap's program on a manager.
-
-A plan compares `desired_stacks`, from the inventory, with `existing_stacks`, from a manager's report (`View`). Where
-they differ, `up` calls `create`, `update` or `delete` of the `SwarmStack`. A deployment first runs the
-stack's migrations (one-off jobs), and then sends the agent a `Deployment`, a document with the files and settings.
-
-A `Stack` is what was read from the compose files, and a `StackReport` describes a deployed stack. A *release* is one
-version of a stack, named by the stack's hash followed by a digest of its images. The stack `https` is bootstrap's own,
-and runs the HTTPS proxy.
-"""
+"""Describe each wanted or deployed stack as a resource of a plan, and deploy it through the agent on a manager."""
 
 from __future__ import annotations
 
@@ -91,6 +82,8 @@ class SwarmStack(Resource):
     detach: bool = field(default=False, compare=False, repr=False, kw_only=True)
     # By volume or folder: its former services, which must end before a service of this stack writes to it.
     former: Mapping[str, list[str]] = field(default_factory=dict, compare=False, repr=False, kw_only=True)
+    # The services that have data in an anonymous volume, and the steps that move it into their image volumes.
+    unnamed: frozenset[str] = field(default=frozenset(), compare=False, repr=False, kw_only=True)
     namings: tuple[Naming, ...] = field(default=(), compare=False, repr=False, kw_only=True)
     # The commit, time and user of the release.
     origin: Origin | None = field(default=None, compare=False, repr=False, kw_only=True)
@@ -152,6 +145,8 @@ class SwarmStack(Resource):
         if self.origin:
             document["origin"] = self.origin
             document["keeps_images"] = self.keeps_images
+        if self.unnamed:
+            document["named"] = sorted(self.unnamed)
         if self.former:
             document["former"] = self.former
         return document
