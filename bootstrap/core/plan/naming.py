@@ -40,7 +40,7 @@ def with_unnamed(plan: Plan, listed: Listed, survey: DataSurvey) -> Plan:
         found = _find_data(survey, services if plan.agents else services & reported)  # older agents pass on no reports
         if unnamed := frozenset(service for files in found for service in files.data.services):
             change = changes.get(resource.key, Change(Action.UPDATE, resource, old))
-            changes[resource.key] = replace(change, resource=replace(change.resource, unnamed=unnamed))
+            changes[resource.key] = replace(change, resource=replace(resource, unnamed=unnamed))
     return replace(plan, changes=tuple(changes.values()))
 
 
