@@ -51,6 +51,7 @@ CLAIMED = {
     "test: autoscaling",
     "test: spare",
     "test: backups",
+    "test: image",
     "test: data",
     "test: logs",
     "test: https",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from bootstrap.agent.guard import refuse_deletion
@@ -12,7 +12,6 @@ from bootstrap.agent.protocol.names import LABEL_HOLD, LABEL_POOL
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.nodes import Node
 
-from .capacity import Pool
 from .gate import list_voters
 from .layout import Layout
 
@@ -41,11 +40,15 @@ class Round(NamedTuple):
     has_last_copy: Callable[[str, Set[str]], bool]
 
 
+def list_resized(control: Control) -> set[str]:
+    """Return the names of the pools whose size the leader changes."""
+    return {name for name, pool in control["pools"].items() if pool.get("scale") or pool.get("schedule")}
+
+
 def find_candidates(
-    pools: Iterable[Pool], all_nodes: Sequence[Node], machines: Mapping[str, Machine]
+    names: Container[str], all_nodes: Sequence[Node], machines: Mapping[str, Machine]
 ) -> dict[str, Candidate]:
     """Return the nodes of these pools that may be removed, by ID. A node that a person drained, paused or promoted stays."""
-    names = {pool.name for pool in pools}
     able = {}
     listed = dict(machines)
     voters = list_voters(all_nodes)
