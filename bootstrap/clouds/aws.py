@@ -342,6 +342,8 @@ def translate_errors(service: str, operation: str, profile: str | None = None) -
             fix = f"check your network connection, then {RERUN_HINT}"
             code = "aws_unreachable"
         fix = _SETTINGS_FIXES.get(type(error).__name__, "") + fix
+        if profile and type(error).__name__ == "ProfileNotFound":
+            fix += "; for a login without a profile, as in CI, replace `aws.profile` with `aws.account`"
         raise AwsError(str(error).rstrip("."), where=where, fix=fix, code=code) from error
     except ResponseParserError as error:
         what = "the answer is not one of AWS"

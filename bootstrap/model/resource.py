@@ -254,6 +254,7 @@ class Plan:
     changes: tuple[Change, ...] = ()
     outdated: tuple[Outdated, ...] = ()
     unknown: tuple[str, ...] = ()  # what could not be compared
+    is_review: bool = False  # that is only because the role for plans reaches no node
     notes: tuple[ProblemEntry, ...] = ()  # in the format of the notes of `status`
     agents: tuple[Change, ...] = ()  # nodes that get the agent of this version
     migrations: tuple[PendingMigration, ...] = ()

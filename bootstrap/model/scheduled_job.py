@@ -8,6 +8,7 @@ from enum import StrEnum
 class ScheduledJob(StrEnum):
     """A job for which `bootstrap iam --for` prints a small role."""
 
+    PLAN = "plan"
     ROTATE = "rotate"
     DEPLOY = "deploy"
     PATCH = "patch"

@@ -77,6 +77,12 @@ class Cost:
             names.update(item.unpriced)
         return sorted(names)
 
+    @property
+    def amounts(self) -> tuple[object, ...]:
+        """What is compared to tell whether two estimates differ: the totals in cents, and the items without a price."""
+        cents = {unit: (round(total.least, 2), round(total.most, 2)) for unit, total in self.totals.items()}
+        return cents, {(item.pool, item.names, item.count) for item in self.items if item.unpriced}
+
 
 @dataclass(frozen=True)
 class PoolSummary:
@@ -99,6 +105,7 @@ class Summary:
     location: Location | None = None
     pools: tuple[PoolSummary, ...] = ()
     cost: Cost | None = None
+    former_cost: Cost | None = None  # of what exists, if the plan changes the cost of a cluster that has some
     doomed: Mapping[str, list[str]] = field(default_factory=dict)  # for `down`: the running machines by pool
     # For `up`, by pool: how many machines its group deletes, of how many that run. The plan has only the group.
     surplus: Mapping[str, tuple[int, int]] = field(default_factory=dict)

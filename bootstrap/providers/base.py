@@ -29,6 +29,7 @@ from bootstrap.agent.health.observed import Fault as Fault  # noqa: PLC0414 - pa
 from bootstrap.agent.health.observed import Instance as Instance  # noqa: PLC0414 - likewise
 from bootstrap.agent.protocol import answers
 from bootstrap.agent.protocol.control import Change, Control, Replacement
+from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.protocol.requests import RotateByRequest
 from bootstrap.agent.protocol.status import CloudResources
 from bootstrap.agent.protocol.text import format_stamp
@@ -374,6 +375,17 @@ class HasConsoles(Protocol):
 
     def read_console(self, instance: Instance) -> str:
         """Return the end of the machine's console. Raises BootstrapError."""
+
+
+@runtime_checkable
+class HasPlanRole(Protocol):
+    """A provider for which `iam --for plan` prints a role that reaches no node."""
+
+    def has_plan_role(self) -> bool:
+        """Return whether this user has no more access to the machines than that role; False without machines."""
+
+    def read_beats(self) -> Mapping[str, Beat]:
+        """Return the last health report of each manager, by instance."""
 
 
 class Provider(Protocol):

@@ -26,9 +26,11 @@ from functools import cached_property
 from typing import Any, Generic, Protocol, TypeVar
 
 from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Change, Control, exists, parse_control
+from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.protocol.requests import RotateByRequest
 from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store.objects import ObjectStore
+from bootstrap.clouds import DENIED
 from bootstrap.clouds.reads import Reads, read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
@@ -163,6 +165,27 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
     @abstractmethod
     def check_backups(self) -> Iterable[Finding]:
         """Return findings on who could read a backup of the swarm."""
+
+    @abstractmethod
+    def read_console(self, instance: Instance) -> str:
+        """Return the end of the machine's console."""
+
+    def has_plan_role(self) -> bool:
+        """Ask for a machine's console, which each printed role that reaches the nodes may read.
+
+        So an operator who only lacks a key, a program or a tunnel is not taken for a job that reviews plans.
+        """
+        machine = next((machine for machine in self.instances() if not machine.uncounted), None)
+        try:
+            if machine:
+                self.read_console(machine)
+        except BootstrapError as error:
+            return error.code in DENIED
+        return False
+
+    def read_beats(self) -> Mapping[str, Beat]:
+        with control.translate_store_errors(self.cluster.name, "the managers' health reports"):
+            return self._objects.beats()
 
     def check_exposure(self) -> Iterable[Finding]:
         return self._check_present_backups()

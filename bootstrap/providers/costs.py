@@ -24,6 +24,9 @@ class HasCost(Protocol):
     def estimate_cost(self, wanted: Sequence[Resource]) -> Cost:
         """Return the cost of the cluster with the resources that `desired` has returned. The cloud is not contacted."""
 
+    def estimate_present_cost(self, existing: Sequence[Resource]) -> Cost:
+        """Return the cost of the resources that `existing` has returned, with the same prices."""
+
 
 class Price(NamedTuple):
     """What one machine or part costs in a month."""
@@ -47,6 +50,10 @@ class Estimate:
         """Add this many of a part. Without `most`, their number does not depend on the sizes of the pools."""
         added = Span(least, least if most is None else most)
         self._counts[part] = self._counts.get(part, NOTHING).plus(added)
+
+    def count_requests(self) -> None:
+        """Add the requests to the cluster's bucket, most of which are the managers' health reports."""
+        self.count("bucket-requests", self.cluster.managers.size.minimum, self.cluster.managers.size.maximum)
 
     def count_disks(self, boot_disk: Callable[[Pool], tuple[int, str]], data_type: str) -> None:
         """Add the GiB of all disks. `boot_disk` returns a size and a type, and `data_type` is the default for data."""

@@ -21,10 +21,12 @@ from tests.simulators.aws.hostless import offer_endpoints
 from tests.simulators.aws.overlay import Cloud, install
 from tests.simulators.gcp.project import FakeGcp
 from tests.support.pages import ROOT, blocks
+from tests.support.prices import SOURCES, build_table
 
 pytestmark = pytest.mark.process
 PRICES = {"aws": aws.LIST_PRICES, "gcp": gcp.LIST_PRICES}
 PLACES = {"aws": {"region": "eu-central-1"}, "gcp": {"project": "demo-project", "region": "europe-west3"}}
+EXAMPLES = {"aws": ("t3.small", "m7i.large"), "gcp": ("e2-small", "e2-standard-2")}  # the types in the manual's table
 TABLE = re.compile(r"(?s)(<!-- generated from the list prices[^>]*-->\n).*?(<!-- end of the generated part -->)")
 HTTPS = {"pool": "web", "load_balancer": True, "sites": {"a.example.com": {"redirect": "example.com"}}}
 
@@ -85,6 +87,7 @@ def test_aws_bills_each_part_that_up_creates(plan):
         "load-balancer": (1, 1),
         "public-address": (3 + 3 + 2, 3 + 3 + 5),  # of the gateways, the load balancer and the machines
         "kms-key": (2, 2),
+        "bucket-requests": (3, 3),
         "monitoring": (2, 5),
         "alarm": (2, 2),
     }
@@ -95,7 +98,7 @@ def test_aws_bills_addresses_or_endpoints_in_place_of_gateways(plan):
     isolated = plan("aws", {"network": {"egress": "none"}})
     endpoints = [change for change in isolated.changes if change.resource.kind == "vpc-endpoint"]
 
-    assert public == {"gp3": (60, 60), "public-address": (3, 3), "kms-key": (2, 2)}
+    assert public == {"gp3": (60, 60), "public-address": (3, 3), "kms-key": (2, 2), "bucket-requests": (3, 3)}
     assert count_parts(isolated)["vpc-endpoint"][0] == 3 * (len(endpoints) - 1) > 0  # that of S3 is free
 
 
@@ -110,6 +113,7 @@ def test_gcp_bills_each_part_that_up_creates(plan):
         "public-address": (1 + 1, 2 + 2),
         "load-balancer": (1, 1),
         "secret-version": (6, 6),
+        "bucket-requests": (3, 3),
     }
 
 
@@ -117,7 +121,7 @@ def test_the_cost_ranges_from_the_cheapest_type_at_min_to_the_dearest_at_max(pla
     prices = {"t3.small": 0, "m7i.large": 0.2, "m6i.large": 0.1, "gp3": 0, "kms-key": 1.5, "nat-gateway": 0.01}
     pools = {"web": {"min": 2, "max": 20, "machines": ["m7i.large", "m6i.large"], "spot": "70%"}}
 
-    made = plan("aws", {"prices": {**prices, "public-address": 0}}, pools=pools)
+    made = plan("aws", {"prices": {**prices, "public-address": 0, "bucket-requests": 0}}, pools=pools)
 
     rest = 2 * 1.5 + 3 * 0.01 * 730
     assert totals(made) == {"USD": pytest.approx({"min": 2 * 0.1 * 730 + rest, "max": 20 * 0.2 * 730 + rest})}
@@ -139,13 +143,48 @@ def test_different_currencies_are_not_added(plan, provider, machine):
 
 def test_what_has_no_price_is_named(plan):
     """Also a type whose list price is in another currency than the other types of its pool."""
-    pools = {"web": {"count": 1, "machine": "c6i.large"}, "jobs": {"count": 1, "machines": ["m5.large", "m6i.large"]}}
+    pools = {"web": {"count": 1, "machine": "m5.large"}, "jobs": {"count": 1, "machines": ["m5.large", "m6i.large"]}}
 
     made = plan("aws", {"currency": "EUR", "prices": {"m5.large": 0.1}}, pools=pools, disk={"type": "standard"})
 
-    assert plans.document(made)["summary"]["cost"]["unpriced"] == ["c6i.large", "m6i.large", "standard"]
-    assert "EUR" not in totals(made)
-    assert "a month, because these have no price: c6i.large, m6i.large, standard" in plans.text(made)
+    assert plans.document(made)["summary"]["cost"]["unpriced"] == ["m6i.large", "standard"]
+    assert totals(made) == {}
+    lines = [line for line in plans.text(made).splitlines() if re.match(r"  (cost|\$) ", line)]
+    assert len(lines) == 2
+    assert all(line.endswith(" an unknown amount, because there is no price for m6i.large, standard") for line in lines)
+
+
+@pytest.mark.parametrize(
+    ("provider", "families", "sizes"),
+    [
+        ("aws", "t3. t3a. t4g. m5. m6i. m6g. m7i. m7a. m7g. m8g. c6i. c7g. c7i. r6i. r7g.", "large xlarge 2xlarge"),
+        ("gcp", "e2- n1- n2- n2d- n4- c3- c4- c4a-", "standard-4 standard-8 highmem-8 highcpu-8"),
+    ],
+)
+def test_the_table_has_the_common_types_with_its_date_and_source(provider, families, sizes):
+    listed = PRICES[provider]
+
+    assert {family + size for family in families.split() for size in sizes.split()} <= listed.machines.keys()
+    assert min(listed.machines.values()) > 0
+    assert re.fullmatch(r"20\d\d-\d\d-\d\d", listed.date)
+    assert SOURCES[provider].items() <= json.loads(listed.table.read_text())["source"].items()
+
+
+@pytest.mark.parametrize(
+    ("provider", "text"),
+    [
+        ("aws", '// generated at 2026-01-02T13:20:24Z for us-east-1\n"b.large": 0.250000, "a.large": 0.000000,\n'),
+        (
+            "gcp",
+            "about: {timestamp: 1767350000}\ncompute: {instance: {a.large: {cost: {asia-east1: {hour: 1}}}, "
+            "b.large: {cost: {us-central1: {hour: 0.25, hour_spot: 0.1}}}}}",
+        ),
+    ],
+)
+def test_the_generator_takes_only_prices_on_demand_of_the_region(provider, text):
+    table = json.loads(build_table(provider, text))
+
+    assert (table["date"], table["machines"]) == ("2026-01-02", {"b.large": 0.25})
 
 
 def test_the_summary_has_the_account_and_the_pools(plan):
@@ -179,7 +218,8 @@ def test_the_manual_has_the_list_prices(provider, request):
     page = ROOT / f"docs/providers/{provider}.md"
     listed = PRICES[provider]
     rows = [f"| name | {listed.currency} | for | a month |", "|---|---|---|---|"]
-    for name, price in listed.machines.items():
+    for name in EXAMPLES[provider]:
+        price = listed.machines[name]
         rows.append(f"| `{name}` | {price} an hour | machine | {price * HOURS_PER_MONTH:.2f} |")
     for name, part in listed.parts.items():
         unit = "an hour" if part.is_hourly else "a month"

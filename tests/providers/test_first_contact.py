@@ -26,7 +26,8 @@ NO_CREDENTIALS = {"AWS_EC2_METADATA_DISABLED": "true", "AWS_ENDPOINT_URL": "http
 class User:
     """A person with an inventory in an empty home."""
 
-    def __init__(self, folder, provider, env):
+    def __init__(self, folder, provider, env, file="prod.yml"):
+        self.file = file
         self.folder = folder
         self.provider = provider
         self.env = {"PATH": os.environ["PATH"], **env, "HOME": str(folder), "PYTHONPATH": str(ROOT)}
@@ -41,8 +42,8 @@ class User:
 
     def run(self, verb, *argv, code=0):
         """The whole output. `stdout` has the data."""
-        (self.folder / "prod.yml").write_text(json.dumps(self.inventory))
-        command = [sys.executable, "-m", "bootstrap", verb, "prod.yml", *argv]
+        (self.folder / self.file).write_text(json.dumps(self.inventory))
+        command = [sys.executable, "-m", "bootstrap", verb, self.file, *argv]
         done = subprocess.run(
             command,
             cwd=self.folder,

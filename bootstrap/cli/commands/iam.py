@@ -28,6 +28,8 @@ POLICY_PURPOSES = {
     "worker": "for the workers; `up` creates this, unless the inventory names existing profiles or accounts",
     "snapshots": "for the role that makes snapshots; `up` creates this, and a permissions boundary must allow it",
     "trust": "for each `identity`, by its name; `up` does not change these, so add it yourself",
+    "plan": "for a job that runs `plan`; it changes nothing, runs no command on a node, and reads no secret",
+    "plan_part_2": "also for that job, because one policy would be too long",
     "rotate": "for a job that runs `rotate-tokens`",
     "deploy": "for a job that runs `up --stack`, `rollback`, `restart`, `run`, `logs` and `status`; it is root on the nodes",
     "deploy_part_2": "also for that job, because one policy would be too long",
@@ -51,7 +53,8 @@ def command(run: Run, file: Path, job: str | None) -> None:
     The output has IAM policies (aws) or lists of bindings (gcp) for you, for the managers and for the workers. On AWS, data
     disks, snapshots, logs and load balancers each add a policy. `trust` has what each `identity` needs.
 
-    With --for, it has only the permissions of one scheduled job. `rotate` may run `rotate-tokens`. `deploy` may run
+    With --for, it has only the permissions of one scheduled job. `plan` may run `plan`, and changes nothing, runs no
+    command on a node, and reads no secret. `rotate` may run `rotate-tokens`. `deploy` may run
     `up --stack`, `rollback`, `restart`, `run`, `logs` and `status`. `patch` may run `roll --new-image` and `status`. Both
     `deploy` and `patch` are root on the nodes. Notes on stderr say what the cloud cannot limit to this cluster.
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict, replace
+from functools import partial
 from pathlib import Path
 
 import click
@@ -20,7 +22,9 @@ from bootstrap.cli.options import (
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.core.phases.plan import preview_up
+from bootstrap.core.plan.review import compares_only_cloud, lacks_only_secrets
 from bootstrap.errors import EXIT_DIFFERENT
+from bootstrap.inventory import InvalidInventory
 
 
 @verb(examples=["bootstrap plan prod.yml", "bootstrap plan prod.yml --detailed-exitcode"])
@@ -49,18 +53,33 @@ def command(
     """Show what `up` would change.
 
     On a cloud, it begins with the account and region, and if it changes groups or with -v, the machines and their cost.
+    If the cost changes, the present one follows it.
 
     A plan changes nothing. Running machines that a new template would create differently are listed as outdated. If
     `up` would refuse a change, the command fails with the reason. It builds no images, and compares the stacks as if these stayed the same.
 
+    With the role of `iam --for plan`, it compares only the cloud, and needs none of the stacks' secrets.
+    --detailed-exitcode then exits 0 if the cloud is unchanged, and the managers report a quorum there.
+
     A plan asks the registry about the images of changed stacks, and about the tags of the others. Docker Hub counts
     these requests as pulls. An unchanged image that is named by its digest needs none.
     """
-    session = run.open(file, foreign, disks=choose_disks(use_disks, new_disks), given_up=give_up, only=stack)
-    run.warn(file)
+    open_file = partial(run.open, file, foreign, disks=choose_disks(use_disks, new_disks), given_up=give_up)
+    try:
+        session = open_file(only=stack)
+        run.warn(file)
+    except InvalidInventory as error:
+        if stack or not lacks_only_secrets(error.diagnostics, str(file)):
+            raise
+        session = open_file(is_repair=True)
+        if not compares_only_cloud(session.provider):
+            raise
+        for diagnostic in error.diagnostics:
+            warning = replace(diagnostic, severity="warning")
+            run.say(str(warning), level="warning", **asdict(warning))
     plan = preview_up(session, RunConsole(run))
     run.emit(plans.document(plan), lambda: plans.text(plan, every=bool(run.verbose)))
     is_uncertain = any(note["code"] == "variable_changed" for note in plan.notes)
     restarts = any(step.restarts for step in plan.migrations)
-    differs = restarts or plan or plan.outdated or is_uncertain or plan.unknown
+    differs = restarts or plan or plan.outdated or is_uncertain or (plan.unknown and not plan.is_review)
     return EXIT_DIFFERENT if detailed_exitcode and differs else 0

@@ -55,6 +55,7 @@ def document(plan: Plan) -> dict[str, Any]:
         "changes": [_change(change) for change in plan.changes],
         "outdated": [{"name": machine.name, "why": machine.why} for machine in plan.outdated],
         "unknown": list(plan.unknown),
+        "only_cloud": plan.is_review,
         "notes": [dict(note) for note in plan.notes],
         "agents": [{"name": change.resource.name, **_version(change)} for change in plan.agents],
         "migrations": [asdict(step) for step in plan.migrations],
@@ -99,7 +100,8 @@ def text(plan: Plan, *, every: bool = False) -> str:
 def _lines(plan: Plan, *, every: bool) -> Iterator[str]:
     """Yield the lines of the text: the cluster's summary, the changes, their totals, and the remarks."""
     cost = plan.summary.cost if plan.summary else None
-    shows_cost = cost is not None and any(change.resource.affects_cost for change in plan.changes)
+    former = plan.summary.former_cost if plan.summary else None
+    shows_cost = cost is not None and (bool(former) or any(change.resource.affects_cost for change in plan.changes))
     if plan.summary:
         yield from summaries.list_lines(plan.cluster, plan.summary, with_pools=shows_cost or every, every=every)
     for group, changes in _groups(plan, every=every).items():
@@ -109,12 +111,14 @@ def _lines(plan: Plan, *, every: bool) -> Iterator[str]:
     if plan.changes:
         yield ""
     unknown = ", ".join(plan.unknown)
-    if unknown and not plan:
+    if plan.is_review and not plan:
+        yield f"{plan.cluster}: no changes in the cloud"
+    elif unknown and not plan:
         yield f"{plan.cluster}: no known changes; unknown until a manager responds: {unknown}"
     else:
         yield f"{plan.cluster}: {summary(plan)}"
     if cost and shows_cost:  # a long plan has pushed its beginning off the screen
-        yield f"  $ the cluster then costs {summaries.describe_total(cost)}"
+        yield f"  $ the cluster then costs {summaries.describe_total(cost, former)}"
     yield from _remarks(plan, every=every)
 
 
@@ -127,7 +131,7 @@ def _remarks(plan: Plan, *, every: bool) -> Iterator[str]:
         yield f"  ! {machine.name} is outdated and keeps running: {machine.why}"
     if plan.outdated:
         yield f"      {ROLL_HINT}"
-    if plan.unknown and plan:
+    if plan.unknown and plan and not plan.is_review:
         yield f"  ? unknown until a manager responds: {', '.join(plan.unknown)}"
     for note in plan.notes:
         node = f"{note['node']}: " if note["node"] else ""

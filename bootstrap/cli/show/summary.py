@@ -24,6 +24,7 @@ def document(summary: Summary) -> dict[str, Any]:
         "region": location.region if location else None,
         "pools": [_pool_document(pool) for pool in summary.pools],
         "cost": _cost_document(summary.cost) if summary.cost else None,
+        "former_cost": _cost_document(summary.former_cost) if summary.former_cost else None,
     }
 
 
@@ -42,7 +43,7 @@ def _pool_document(pool: PoolSummary) -> dict[str, Any]:
 def _cost_document(cost: Cost) -> dict[str, Any]:
     totals = [{"currency": currency, **_span_document(total)} for currency, total in cost.totals.items()]
     return {
-        "monthly": totals,
+        "monthly": [] if cost.unpriced else totals,
         "items": [_item_document(item) for item in cost.items],
         "unpriced": cost.unpriced,
         "list_prices": {"region": cost.region, "date": cost.date},
@@ -81,7 +82,7 @@ def list_lines(cluster: str, summary: Summary, *, with_pools: bool, every: bool)
         width = max(len(pool.name) for pool in summary.pools)
         for group in summary.pools:
             yield f"  {group.name:<{width}}  {_describe_pool(group)}"
-        yield f"  {'cost':<{width}}  {describe_total(summary.cost)}"
+        yield f"  {'cost':<{width}}  {describe_total(summary.cost, summary.former_cost)}"
         yield from _list_items(summary.cost)
         yield from _explain_prices(summary, summary.cost)
         for pool, (surplus, running) in summary.surplus.items():
@@ -101,13 +102,24 @@ def count_doomed(summary: Summary) -> str:
     return "1 running machine" if count == 1 else f"{count} running machines"
 
 
-def describe_total(cost: Cost) -> str:
-    """Return a text such as `46 to 90 EUR and 110 USD a month`. A sum that lacks a price says so first."""
-    amounts = [f"{_format_span(total)} {currency}" for currency, total in cost.totals.items()]
-    text = f"{' and '.join(amounts)} a month"
+def describe_total(cost: Cost, former: Cost | None = None) -> str:
+    """Return a text such as `46 to 90 EUR and 110 USD a month`, with the `former` cost after it.
+
+    If a price is missing, the text says so, and has no sum.
+    """
     if cost.unpriced:
-        return f"more than {text}, because these have no price: {', '.join(cost.unpriced)}"
-    return text
+        return f"an unknown amount, because there is no price for {', '.join(cost.unpriced)}"
+    text = f"{_format_totals(cost)} a month"
+    if former is None:
+        return text
+    if former.unpriced:
+        return f"{text}; before: unknown, because there is no price for {', '.join(former.unpriced)}"
+    before = _format_totals(former)
+    return f"{text}; before: {'about the same' if before == _format_totals(cost) else before}"
+
+
+def _format_totals(cost: Cost) -> str:
+    return " and ".join(f"{_format_span(total)} {currency}" for currency, total in cost.totals.items())
 
 
 def _describe_pool(pool: PoolSummary) -> str:
@@ -141,12 +153,12 @@ def _explain_prices(summary: Summary, cost: Cost) -> Iterator[str]:
     if any(not item.is_list_price for item in priced):
         sources.append(key)
     if any(item.is_list_price for item in priced):
-        sources.append(f"the list prices of {cost.region} in {cost.date}")
+        sources.append(f"the list prices of {cost.region} on {cost.date}")
     yield f"    estimated from {' and '.join(sources)}, without traffic, snapshots, logs and taxes"
     if any(pool.spot_percent for pool in summary.pools):
         yield "    spot machines count at their price on demand, and usually cost less"
     if cost.unpriced:
-        yield f"    to include a machine type that has no price, add its price per hour to {key}, and run `bootstrap plan -v`"
+        yield f"    for a sum, add the missing prices to {key} (per hour for a machine type), and run `bootstrap plan -v`"
 
 
 def _format_span(span: Span) -> str:

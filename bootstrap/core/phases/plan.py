@@ -9,6 +9,7 @@ from bootstrap.apps.stacks.images import NOT_BUILT
 from bootstrap.core.phases.console import Console
 from bootstrap.core.plan.notes import note_builds
 from bootstrap.core.plan.refusals import PASSING_REFUSALS, SHELL_REFUSALS
+from bootstrap.core.plan.review import as_review
 from bootstrap.core.session import Session
 from bootstrap.errors import require_possible
 from bootstrap.model.resource import Plan
@@ -28,4 +29,5 @@ def preview_up(session: Session, console: Console) -> Plan:
         console.say(f"warning: `up` refuses this plan {when}: {error}", level="warning")
     for error in find_missing(session.cluster, session.provider, console.say):
         console.say(f"warning: {error}; {error.fix}", level="warning")
+    plan = as_review(plan, session.cluster, session.provider, session.clock)
     return replace(plan, notes=(*plan.notes, *note_builds(session.cluster)))

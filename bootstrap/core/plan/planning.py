@@ -108,7 +108,7 @@ def plan_up(
         plan = with_migrations(plan, survey)
         plan = with_projects(plan, survey)  # notes and refusals for stacks that were written for `docker compose`
         plan = with_unseen(plan)  # images whose volumes are unknown
-        plan = replace(plan, summary=summarize_up(cluster, provider, listed.desired, listed.instances))
+        plan = replace(plan, summary=summarize_up(cluster, provider, listed, has_changes=bool(plan)))
     return with_notes(plan, cluster, control)
 
 

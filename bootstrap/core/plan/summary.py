@@ -9,27 +9,31 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 
+from bootstrap.core.plan.listing import Listed
 from bootstrap.core.reads import locate
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
-from bootstrap.model.resource import Resource
 from bootstrap.model.summary import PoolSummary, Summary
 from bootstrap.providers.base import ChoosesZones, Instance, Provider
 from bootstrap.providers.costs import HasCost
 
 
-def summarize_up(
-    cluster: Cluster, provider: Provider, wanted: Sequence[Resource], machines: Sequence[Instance]
-) -> Summary:
+def summarize_up(cluster: Cluster, provider: Provider, listed: Listed, *, has_changes: bool) -> Summary:
     """Return the summary for `up`: the inventory's pools, the estimated cost, and how many workers are deleted.
 
-    `wanted` has the provider's resources that the inventory asks for, and `machines` the existing machines.
+    If the plan `has_changes`, and they change the cost, the summary also has the present cost.
     """
     # `placed` returns the cluster with its zones, which the provider chooses if the inventory names none.
     zones = provider.placed().zones if isinstance(provider, ChoosesZones) else cluster.zones
     pools = tuple(_summarize_pool(pool, zones) for pool in cluster.groups)
-    cost = provider.estimate_cost(wanted) if isinstance(provider, HasCost) else None
-    return Summary(cluster.provider, locate(provider), pools, cost, surplus=_count_surplus(cluster, machines))
+    summary = Summary(cluster.provider, locate(provider), pools, surplus=_count_surplus(cluster, listed.instances))
+    if not isinstance(provider, HasCost):
+        return summary
+    cost = provider.estimate_cost(listed.desired)
+    former = provider.estimate_present_cost(listed.existing) if has_changes else cost
+    differs = former.items and former.amounts != cost.amounts
+    return replace(summary, cost=cost, former_cost=former if differs else None)
 
 
 def _count_surplus(cluster: Cluster, machines: Sequence[Instance]) -> dict[str, tuple[int, int]]:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from functools import cached_property
+from pathlib import Path
+from typing import Any, NamedTuple
 
 HOURS_PER_MONTH = 730  # as the clouds' own calculators count
+# Every ten seconds, a manager writes its health report to the bucket, and lists those of all managers.
+THOUSAND_REQUESTS_PER_MANAGER = 2 * 360 * HOURS_PER_MONTH / 1000  # in a month
 
 
 class Part(NamedTuple):
@@ -19,10 +24,24 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True)
 class PriceList:
-    """The prices of one region at one time. Those of `machines` are for an hour, on demand."""
+    """The prices of one region. `table` is the generated file with the machine types, which is read on first use."""
 
     region: str
-    date: str
     currency: str
-    machines: Mapping[str, float]
+    table: Path
     parts: Mapping[str, Part]
+
+    @property
+    def machines(self) -> Mapping[str, float]:
+        """The price of each machine type for an hour, on demand."""
+        prices: Mapping[str, float] = self._content["machines"]
+        return prices
+
+    @property
+    def date(self) -> str:
+        """The day on which the table's source got its prices from the cloud."""
+        return str(self._content["date"])
+
+    @cached_property
+    def _content(self) -> Any:
+        return json.loads(self.table.read_bytes())

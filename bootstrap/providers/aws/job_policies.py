@@ -1,7 +1,7 @@
 """The IAM policies for scheduled jobs. None of them can change IAM, keys, the network or the bucket's settings.
 
 The job `deploy` updates stacks, `patch` replaces machines with ones from a new image, and `rotate` asks the swarm's
-leader for new join tokens. Each function returns statements, many of them shared with the operators' policy.
+leader for new join tokens. `plan` only reads. Each function returns statements, many of them shared with the operators' policy.
 
 `allow` takes a statement's name, actions, resources and an optional condition. A condition is a dict by IAM's operator,
 so two that are merged with `**` must use different operators. The imported conditions demand the following:
@@ -16,6 +16,8 @@ control/cluster.json in the bucket, is the cluster's shared state. To swap it is
 """
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 from bootstrap.agent.aws.logs import group_name
 from bootstrap.agent.store.objects import ROTATION_REQUEST
@@ -48,12 +50,57 @@ REPLACE_IN_GROUP = (
     "autoscaling:TerminateInstanceInAutoScalingGroup",
     "autoscaling:UpdateAutoScalingGroup",
 )
+# What `plan` reads, also for features that a pull request may add. `ec2:Describe*` and similar patterns would include
+# the keys of VPN connections, the user-data of other machines, and the parameters of commands.
+READ_SETTINGS = (
+    "autoscaling:DescribeAutoScalingGroups",
+    "autoscaling:DescribeLifecycleHooks",
+    "autoscaling:DescribePolicies",
+    "autoscaling:DescribeScalingActivities",
+    "autoscaling:DescribeWarmPool",
+    "dlm:GetLifecyclePolic*",
+    "ec2:DescribeAddresses",
+    "ec2:DescribeAvailabilityZones",
+    "ec2:DescribeImages",
+    "ec2:DescribeInstanceType*",
+    "ec2:DescribeInstances",
+    "ec2:DescribeInternetGateways",
+    "ec2:DescribeLaunchTemplate*",
+    "ec2:DescribeNatGateways",
+    "ec2:DescribeNetworkInterfaces",
+    "ec2:DescribeRegions",
+    "ec2:DescribeRouteTables",
+    "ec2:DescribeSecurityGroup*",
+    "ec2:DescribeSnapshots",
+    "ec2:DescribeSubnets",
+    "ec2:DescribeTags",
+    "ec2:DescribeVolumes*",
+    "ec2:DescribeVpc*",
+    "ecr:DescribeRepositories",
+    "elasticloadbalancing:Describe*",
+    "freetier:GetAccountPlanState",
+    "iam:GetInstanceProfile",
+    "iam:GetRole*",
+    "iam:ListAttachedRolePolicies",
+    "iam:ListRolePolicies",
+    "kms:DescribeKey",
+    "kms:GetKeyPolicy",
+    "kms:GetKeyRotationStatus",
+    "kms:ListResourceTags",
+    "logs:DescribeLogGroups",
+    "logs:ListTagsForResource",
+    "servicequotas:GetServiceQuota",
+    "ssm:DescribeParameters",
+    "tag:GetResources",
+)
 
 
 def job_policy(cluster: Cluster, scope: Scope, job: ScheduledJob) -> Document:
     """Return the policy with all statements that this job needs."""
     if job is ScheduledJob.ROTATE:
         return document(*_request_rotation(scope))
+    if job is ScheduledJob.PLAN:
+        return document(*_review(scope))
     for_job = _deploy(cluster, scope) if job is ScheduledJob.DEPLOY else _patch(scope)
     commands = run_on_nodes(scope) if scope.settings.access == "ssm" else []  # with ssh, the job needs a key instead
     return document(*_compare(scope), *_use_store(scope), *commands, *for_job)
@@ -64,6 +111,15 @@ def _request_rotation(scope: Scope) -> list[Statement]:
     return [
         allow("Request", "s3:PutObject", scope.objects(ROTATION_REQUEST), scope.own_account()),
         allow("Answer", "s3:GetObject", scope.objects("control/cluster.json"), scope.own_account()),
+    ]
+
+
+def _review(scope: Scope) -> list[Statement]:
+    """Allow reading the cluster's resources, its control object, and the managers' health reports."""
+    records = scope.objects("control/cluster.json", "health/*")
+    return [
+        *_read_resources(scope, READ_SETTINGS, named=["ec2:DescribeVpc*"]),
+        allow("Read", "s3:GetObject", records, scope.own_account()),
     ]
 
 
@@ -78,12 +134,17 @@ def _compare(scope: Scope) -> list[Statement]:
         read.append("elasticloadbalancing:Describe*")
     if scope.logs:
         read += ["logs:DescribeLogGroups", "logs:ListTagsForResource"]
+    return _read_resources(scope, read, named=["ec2:Describe*"])
+
+
+def _read_resources(scope: Scope, read: Sequence[str], *, named: Sequence[str]) -> list[Statement]:
+    """Allow the actions `read`, and reading the bucket's settings. `named` are the actions for the user's network."""
     return [
         allow_reading(scope, read),
         allow("Parameters", "ssm:ListTagsForResource", name_parameters(scope)),
         allow_finding_images(scope),
         *use_bucket(scope, ["s3:GetBucket*", "s3:GetEncryption*", "s3:GetLifecycle*", "s3:ListBucket*"]),
-        *use_named(scope, ["ec2:Describe*"]),
+        *use_named(scope, named),
     ]
 
 

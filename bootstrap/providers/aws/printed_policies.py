@@ -25,6 +25,10 @@ _LISTS = (
     "IAM cannot limit lists or Run Command's history, so this policy sees the settings of other clusters, "
     "and can cancel their running commands"
 )
+_TEMPLATE_LISTS = (
+    "IAM cannot limit lists, so this policy sees the settings of other clusters, "
+    "and the user-data of all launch templates in the account"
+)
 _TEMPLATES = (
     "while a group uses its launch template's version `$Latest` instead of a number, "
     "this policy can give new machines any instance profile of the account: Auto Scaling does not check new versions"
@@ -85,6 +89,8 @@ def list_limits(cluster: Cluster, job: ScheduledJob | None) -> list[str]:
     """Return a sentence for each way in which the policy of this job, or else of an operator, reaches beyond the cluster."""
     if job is ScheduledJob.ROTATE:
         return []
+    if job is ScheduledJob.PLAN:
+        return [_TEMPLATE_LISTS]
     limits = [_LISTS]
     if job is not ScheduledJob.PATCH and list_patterns(cluster):
         limits.append(_REPOSITORIES)

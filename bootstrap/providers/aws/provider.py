@@ -115,6 +115,10 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def estimate_cost(self, wanted: Sequence[Resource]) -> Cost:
         return costs.estimate_cost(self.cluster, wanted, self.disk_type)
 
+    def estimate_present_cost(self, existing: Sequence[Resource]) -> Cost:
+        disks = self.disks() if self._has_data else ()
+        return costs.estimate_present_cost(self.cluster, existing, disks, self.disk_type)
+
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, zones, machine types, images and the account's quotas."""
         return doctor.checks(

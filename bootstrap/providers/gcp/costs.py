@@ -10,11 +10,15 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.costs import Estimate
+from bootstrap.providers.disks import Disk
 from bootstrap.providers.gcp.context import settings_of
+from bootstrap.providers.gcp.machines.groups import InstanceGroup
 from bootstrap.providers.gcp.machines.offers import DISK_TYPE, disk_of
+from bootstrap.providers.gcp.machines.templates import InstanceTemplate
 from bootstrap.providers.gcp.network.load_balancer import Address
 from bootstrap.providers.gcp.network.vpc import Router
 from bootstrap.providers.gcp.state.secrets import Secret
+from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools
 
 MAX_BILLED_MACHINES = 32  # Cloud NAT costs no more for further ones
 MACHINES_PER_ADDRESS = 1008  # of Cloud NAT, with its default of 64 ports for each machine
@@ -25,6 +29,7 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
     settings = settings_of(cluster)
     estimate = Estimate(cluster, LIST_PRICES, settings.prices or {}, settings.currency)
     estimate.count_disks(disk_of, DISK_TYPE)
+    estimate.count_requests()
     for resource in wanted:
         if isinstance(resource, Router):
             _count_nat(estimate, cluster)
@@ -36,6 +41,20 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
         if pool.public:
             estimate.count("public-address", pool.size.minimum, pool.size.maximum)
     return estimate.finish()
+
+
+def estimate_present_cost(cluster: Cluster, existing: Sequence[Resource], disks: Sequence[Disk]) -> Cost:
+    """Return the cost of the existing resources and data disks."""
+    groups = [resource for resource in existing if isinstance(resource, InstanceGroup)]
+    pools = []
+    for template in existing:
+        if isinstance(template, InstanceTemplate):
+            machines = (template.machine,)
+            disk = parse_disk(template.disk)
+            pools.append(
+                describe_pool(cluster, template.pool, groups, machines=machines, disk=disk, public=template.public)
+            )
+    return estimate_cost(with_pools(cluster, pools, disks), existing)
 
 
 def _count_nat(estimate: Estimate, cluster: Cluster) -> None:

@@ -1,8 +1,8 @@
 """The IAM roles that `bootstrap iam --for JOB` prints for scheduled jobs, such as those of a CI system.
 
 `rotate` rotates the join tokens, `deploy` deploys the stacks, and `patch` replaces outdated machines. None of the jobs
-can change IAM, secrets, the network or the bucket's settings. No predefined role is small enough for `deploy` and
-`patch`, so each has a custom role, which the user creates.
+can change IAM, secrets, the network or the bucket's settings, and `plan` only reads. No predefined role is small enough
+for `plan`, `deploy` and `patch`, so each has a custom role, which the user creates.
 """
 
 from __future__ import annotations
@@ -30,6 +30,52 @@ COMPARE = (
     "secretmanager.secrets.getIamPolicy",
     "storage.buckets.get",
     "storage.buckets.getIamPolicy",
+)
+# What `plan` reads besides, also for features that a pull request may add. roles/compute.viewer would include the
+# machines' consoles and screenshots.
+READ_SETTINGS = (
+    "artifactregistry.repositories.get",
+    "compute.addresses.list",
+    "compute.autoscalers.get",
+    "compute.autoscalers.list",
+    "compute.backendServices.get",
+    "compute.backendServices.list",
+    "compute.disks.get",
+    "compute.disks.list",
+    "compute.firewalls.list",
+    "compute.forwardingRules.list",
+    "compute.images.get",
+    "compute.images.getFromFamily",
+    "compute.instanceGroupManagers.get",
+    "compute.instanceGroupManagers.list",
+    "compute.instanceGroupManagers.listTagBindings",
+    "compute.instanceTemplates.get",
+    "compute.instanceTemplates.list",
+    "compute.instances.get",
+    "compute.instances.list",
+    "compute.machineTypes.get",
+    "compute.machineTypes.list",
+    "compute.networks.get",
+    "compute.networks.getEffectiveFirewalls",
+    "compute.networks.getRegionEffectiveFirewalls",
+    "compute.networks.list",
+    "compute.projects.get",
+    "compute.regionBackendServices.get",
+    "compute.regionBackendServices.list",
+    "compute.regionHealthChecks.list",
+    "compute.regions.get",
+    "compute.resourcePolicies.list",
+    "compute.routers.list",
+    "compute.snapshots.get",
+    "compute.snapshots.list",
+    "compute.subnetworks.get",
+    "compute.subnetworks.list",
+    "compute.zones.list",
+    "resourcemanager.projects.get",
+    "resourcemanager.tagKeys.list",
+    "resourcemanager.tagValues.list",
+    "serviceusage.services.get",
+    "serviceusage.services.use",
 )
 LOG_IN = "compute.instances.setMetadata"  # adds the job's SSH key
 REPLACE = (
@@ -72,13 +118,19 @@ def job_policy(cluster: Cluster, job: ScheduledJob) -> dict[str, Any]:
         "stage": "GA",
         "includedPermissions": _list_permissions(cluster, job),
     }
-    bindings = [binding(project, str(role["name"]), MEMBER), *_for_deploy_and_patch(cluster, job, project)]
+    bindings = [binding(project, str(role["name"]), MEMBER)]
+    if job is ScheduledJob.PLAN:  # the control object and the managers' health reports have no secret
+        bindings.append(_in_bucket(cluster, job, "roles/storage.objectViewer", folders=["control/", "health/"]))
+    else:
+        bindings += _for_deploy_and_patch(cluster, job, project)
     if job is ScheduledJob.DEPLOY:
         bindings += _for_deploy(cluster, project)
     return {"role": role, "bindings": [*bindings, *_in_host_project(cluster, job)]}
 
 
 def _list_permissions(cluster: Cluster, job: ScheduledJob) -> list[str]:
+    if job is ScheduledJob.PLAN:
+        return sorted([*COMPARE, *READ_SETTINGS])
     permissions = [*COMPARE, LOG_IN]
     if has_tag(cluster):
         permissions += ["resourcemanager.tagKeys.list", "resourcemanager.tagValues.list"]

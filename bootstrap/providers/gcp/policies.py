@@ -50,6 +50,10 @@ _WHOLE_PROJECT = (
     "Google's roles for machines apply to the whole project, so these bindings reach every cluster in it; "
     "give each cluster its own project"
 )
+_ALL_METADATA = (
+    "this role sees the settings and the metadata of all machines and templates in the project; "
+    "give each cluster its own project"
+)
 _NO_BOUNDARY = (
     "with roles/resourcemanager.projectIamAdmin, an operator can gain any role in the project, and no permissions "
     "boundary prevents that; with `gcp.service_accounts`, operators do not need this role"
@@ -94,6 +98,8 @@ def list_limits(cluster: Cluster, job: ScheduledJob | None) -> list[str]:
     """
     if job is ScheduledJob.ROTATE:
         return []
+    if job is ScheduledJob.PLAN:
+        return [_ALL_METADATA]
     if job is not None or settings_of(cluster).service_accounts:
         return [_WHOLE_PROJECT]
     return [_WHOLE_PROJECT, _NO_BOUNDARY]

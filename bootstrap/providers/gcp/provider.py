@@ -139,6 +139,9 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         """Return the monthly cost of the resources from `desired`, without contacting Google."""
         return costs.estimate_cost(self.cluster, wanted)
 
+    def estimate_present_cost(self, existing: Sequence[Resource]) -> Cost:
+        return costs.estimate_present_cost(self.cluster, existing, self.disks() if self._has_data else ())
+
     def checks(self) -> Iterable[Finding]:
         """Check the credentials, APIs, zones, machine types, images and quotas."""
         return doctor.checks(

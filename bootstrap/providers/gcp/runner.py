@@ -84,13 +84,14 @@ class SshAccess(SshConnections[GcpContext]):
         A new login is retried until Google's agent has created it.
         """
         context = self.context()
+        host_keys = self.host_keys(instance)  # first, so that a user who may not log in gets no key pair
         private_key_file = user_key()
         path = machine_path(context, instance)
         target = SshTarget(
             user=USER,
             address=instance.address,
             port=22,
-            host_key=self.host_keys(instance),
+            host_key=host_keys,
             key=private_key_file,
             proxy=self._proxy(context, instance),
             alias=f"compute.{instance.id}",

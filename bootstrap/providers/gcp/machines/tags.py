@@ -52,6 +52,7 @@ API = "cloudresourcemanager"
 OPERATION_TIMEOUT = 120.0  # seconds until a change of tags is done
 # (HTTP status, reason) by the gRPC code of a failed operation.
 ERRORS = {5: (404, "NOT_FOUND"), 6: (409, "ALREADY_EXISTS"), 7: (403, "PERMISSION_DENIED")}
+_LOGGING_IN = "compute.instances.setMetadata"
 _CREATING = {f"resourcemanager.{kind}.create" for kind in ("tagKeys", "tagValues", "tagValueBindings")}
 
 
@@ -137,10 +138,14 @@ class Tag(Resource):
 
 
 def drop_ungrantable_repairs(cluster: Cluster, context: GcpContext, control: Control | None) -> Cluster:
-    """Return the cluster without repairs if only they need a new tag, and the user may not create one."""
+    """Return the cluster without repairs if only they need a new tag, and the user may not create one.
+
+    A user who may not even log in to the machines only reviews plans, and gets the plan of an operator.
+    """
     if not cluster.repairs or cluster.follows_tasks or _changes_groups(control):
         return cluster
-    if held_permissions(context.gcp, _CREATING) >= _CREATING:
+    held = held_permissions(context.gcp, {*_CREATING, _LOGGING_IN})
+    if held >= _CREATING or _LOGGING_IN not in held:
         return cluster
     context.warn(
         f"repairs stay off, because you lack {' and '.join(TAG_ROLES)}; grant them, or write `upkeep: {{repair: off}}`"
