@@ -232,13 +232,15 @@ def _interpret(name: str, path: Path, text: str, environ: Mapping[str, str], onl
 def _mark_unread(cluster: Cluster, draft: Draft, report: Report) -> Cluster:
     """Return the cluster with a placeholder for each stack that `--stack` has left out, and that has errors.
 
-    These stacks keep the names of their env files, which no pushed image may contain.
+    These stacks keep the names of their env files, which no pushed image may contain, and whether they need the
+    firewall's rule for encrypted networks.
     """
     env_files = {name: block.env_file or "" for name, block in (draft.file.stacks or {}).items()}
     env_files |= {stack.name: stack.env_file for stack in cluster.stacks}
     names = sorted(str(loc[1]) for loc in report.invalid if loc[0] == "stacks")
     why = "its files or variables are missing"
-    unread = [Stack(name, env_file=env_files.get(name, ""), unread=why) for name in names]
+    encrypting = {stack.name for stack in cluster.stacks if stack.encrypts}
+    unread = [Stack(name, env_file=env_files.get(name, ""), unread=why, encrypts=name in encrypting) for name in names]
     others = [stack for stack in cluster.stacks if stack.name not in names]
     return replace(cluster, stacks=(*unread, *others))
 

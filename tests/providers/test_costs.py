@@ -176,8 +176,10 @@ def test_the_table_has_the_common_types_with_its_date_and_source(provider, famil
         ("aws", '// generated at 2026-01-02T13:20:24Z for us-east-1\n"b.large": 0.250000, "a.large": 0.000000,\n'),
         (
             "gcp",
-            "about: {timestamp: 1767350000}\ncompute: {instance: {a.large: {cost: {asia-east1: {hour: 1}}}, "
-            "b.large: {cost: {us-central1: {hour: 0.25, hour_spot: 0.1}}}}}",
+            (
+                "about: {timestamp: 1767350000}\ncompute: {instance: {a.large: {cost: {asia-east1: {hour: 1}}}, "
+                "b.large: {cost: {us-central1: {hour: 0.25, hour_spot: 0.1}}}}}"
+            ),
         ),
     ],
 )

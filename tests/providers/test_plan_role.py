@@ -115,7 +115,7 @@ def test_it_finds_the_changes_that_an_operator_finds_also_of_new_features(team):
     inventory |= {"managers": {"count": 1}, "https": HTTPS, "logs": True}
     inventory["pools"]["web"] = {"count": 1, "machine": LARGER[team.provider]}
     inventory["pools"]["cache"] = {"count": 1, "data": {"size": "20GiB"}}
-    inventory[team.provider]["tags" if team.provider == "aws" else "labels"] = {"team": "shop"}
+    inventory[team.provider]["tags"] = {"team": "shop"}
 
     reviewed = plan(team.job)
     denied = team.list_denied()
@@ -150,15 +150,16 @@ def test_it_needs_no_secret_of_a_stack(team):
     service = {"image": "shop:1", "env_file": ["web.env"], "secrets": ["key", "token"], "environment": ["A=${A:?}"]}
     secrets = {"key": {"file": "key.txt"}, "token": {"environment": "TOKEN"}}
     (folder / "shop.yml").write_text(json.dumps({"services": {"web": service}, "secrets": secrets}))
-    stored = {"ssm": "/ci/password"} if team.provider == "aws" else {"gsm": "password"}
-    team.job.inventory["registries"] = {"registry.example.com": {"username": "ci", "password": stored}}
-    team.job.inventory["alerts"] = {"to": stored}
     team.job.inventory["stacks"] = {
         "shop": {"files": ["shop.yml"], "compose": True, "env_file": ".env.production"},
         "blog": {"files": ["shop.yml"], "env": {"PASSWORD": "${PASSWORD}"}},
     }
 
-    assert "stack" in plan(team.job, code=0)["unknown"]
+    assert "no changes in the cloud" in team.job.run("plan")
+    stored = {"ssm": "/ci/password"} if team.provider == "aws" else {"gsm": "password"}
+    team.job.inventory["registries"] = {"registry.example.com": {"username": "ci", "password": stored}}
+    team.job.inventory["alerts"] = {"to": stored}
+    assert "reaches no node: alerts, node, stack, swarm" in team.job.run("plan")
     assert team.list_denied() == ATTEMPTS[team.provider]
     assert "error[E001]" in team.operator.run("plan", code=2)
     team.job.inventory["stacks"]["blog"]["files"] = ["mistyped.yml"]
@@ -184,7 +185,6 @@ def test_a_stack_without_its_secrets_keeps_its_changes_of_the_cloud(team):
         ["up", "--yes"],
         ["down", "--yes"],
         ["rotate-tokens"],
-        ["reconcile", "off"],
         ["docker", "--", "swarm", "join-token", "worker"],
     ],
     ids=lambda argv: argv[0],
@@ -192,7 +192,7 @@ def test_a_stack_without_its_secrets_keeps_its_changes_of_the_cloud(team):
 def test_other_commands_are_denied(team, argv):
     team.job.inventory["pools"]["web"]["max"] = 4
 
-    said = team.job.run(*argv, code=125 if argv[0] == "docker" else 1)
+    said = team.job.run(*argv, code=1)
 
     assert re.search("not authorized|Required '|does not have|denied", said)
 
@@ -360,6 +360,12 @@ def test_the_manuals_workflow(provider, tmp_path):
         assert ["USD a month; before: " in said for said in review()] == [True, True]
         merge()
         assert ["no changes in the cloud" in said for said in review()] == [True, True]
+
+        owner.inventory |= {"cluster": "new", "alerts": {"to": {"ssm" if provider == "aws" else "gsm": "chat"}}}
+        owner.run("iam", "--for", "plan", "-o", "json")
+        job = User(tmp_path, provider, cloud.person("new-plan", json.loads(owner.stdout)["plan"]))
+        job.inventory = owner.inventory
+        assert "warning: `up` refuses this plan in this shell" in job.run("plan")
 
         if provider == "aws":
             owner.inventory["aws"]["profile"] = "company"
