@@ -166,6 +166,7 @@ def test_it_needs_no_secret_of_a_stack(team):
     assert "error[E001]: stacks.blog.files[0]" in team.job.run("plan", code=2)
 
 
+@pytest.mark.slow
 def test_a_stack_without_its_secrets_keeps_its_changes_of_the_cloud(team):
     networks = {"default": {"driver_opts": {"encrypted": "true"}}}
     compose = {"services": {"web": {"image": "shop:1"}}, "networks": networks}
@@ -179,6 +180,7 @@ def test_a_stack_without_its_secrets_keeps_its_changes_of_the_cloud(team):
     assert plan(team.job)["changes"] == with_secrets != []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "argv",
     [
@@ -313,6 +315,7 @@ def read_workflow():
     return YAML(typ="safe").load(text)["jobs"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("provider", PLACES)
 def test_the_manuals_workflow(provider, tmp_path):
     """Each job has only its printed role, and a checkout without env files. The first pull request adds the clusters."""
@@ -323,7 +326,7 @@ def test_the_manuals_workflow(provider, tmp_path):
             owner = User(tmp_path, provider, cloud.env, file=f"{name}.yml")
             owner.inventory |= {"cluster": name, "managers": {"count": 1}, "pools": {"web": {"count": 1}}}
             if provider == "aws":
-                owner.inventory["aws"]["account"] = "123456789012"
+                owner.inventory["aws"] |= {"account": "123456789012", "network": {"egress": "public"}}
             owner.run("iam", "-o", "json")
             env = cloud.person(f"{name}-up", json.loads(owner.stdout)["operator"])
             operator = User(tmp_path, provider, env, file=owner.file)
