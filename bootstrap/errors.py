@@ -45,6 +45,11 @@ class BootstrapError(Exception):
         self.fix = fix
         self.code = code
 
+    @property
+    def is_denial(self) -> bool:
+        """Whether a cloud has refused a call because this user lacks a permission."""
+        return self.code.endswith("_denied")
+
     def __str__(self) -> str:
         return f"{self.where}: {self.what}" if self.where else self.what
 

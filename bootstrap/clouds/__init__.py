@@ -16,7 +16,6 @@ from typing import TypeVar
 from bootstrap.errors import BootstrapError
 
 Answer = TypeVar("Answer")
-DENIED = frozenset({"aws_denied", "gcp_denied"})  # the codes of errors for a missing permission
 
 
 class CloudError(BootstrapError):

@@ -30,7 +30,6 @@ from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.protocol.requests import RotateByRequest
 from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store.objects import ObjectStore
-from bootstrap.clouds import DENIED
 from bootstrap.clouds.reads import Reads, read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
@@ -180,7 +179,7 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
             if machine:
                 self.read_console(machine)
         except BootstrapError as error:
-            return error.code in DENIED
+            return error.is_denial
         return False
 
     def read_beats(self) -> Mapping[str, Beat]:

@@ -129,6 +129,12 @@ def test_the_cost_ranges_from_the_cheapest_type_at_min_to_the_dearest_at_max(pla
     assert "spot machines count at their price on demand" in plans.text(made)
 
 
+def test_gcp_bills_only_the_first_type_of_a_pool(plan):
+    made = plan("gcp", pools={"web": {"count": 1, "machines": ["e2-small", "e2-standard-2"]}})
+
+    assert "12 USD  1 x e2-small (web)" in plans.text(made)
+
+
 @pytest.mark.parametrize(("provider", "machine"), [("aws", "t3.small"), ("gcp", "e2-small")])
 def test_different_currencies_are_not_added(plan, provider, machine):
     listed = totals(plan(provider))["USD"]["min"]

@@ -212,7 +212,8 @@ def _list_aws_attempts(team):
     session = boto3.Session(region_name=team.cloud.name, **keys)
     bucket = team.swarm.bucket.name
     machine = min(team.swarm.world.machines)
-    parameters = [entry["Name"] for entry in team.cloud.client("ssm").describe_parameters()["Parameters"]]
+    names = [entry["Name"] for entry in team.cloud.client("ssm").describe_parameters()["Parameters"]]
+    parameters = [name for name in names if name.startswith("/bootstrap")]
     command = {"DocumentName": "AWS-RunShellScript", "Parameters": {"commands": ["id"]}}
     assert len(parameters) >= 3
 

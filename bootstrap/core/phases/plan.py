@@ -23,9 +23,10 @@ def preview_up(session: Session, console: Console) -> Plan:
     require_possible(session.account_refusals())
     plan = session.plan_with_previews(pulls=False)
     refusals = [refusal for refusal in plan.refusals if refusal.code != NOT_BUILT]
-    require_possible([refusal for refusal in refusals if refusal.code not in SHELL_REFUSALS | PASSING_REFUSALS])
+    lasting = [refusal for refusal in refusals if refusal.code not in SHELL_REFUSALS | PASSING_REFUSALS]
+    require_possible([refusal for refusal in lasting if not refusal.is_denial])  # `up` may run with another role
     for error in refusals:
-        when = "in this shell" if error.code in SHELL_REFUSALS else "at the moment"
+        when = "at the moment" if error.code in PASSING_REFUSALS else "in this shell"
         console.say(f"warning: `up` refuses this plan {when}: {error}", level="warning")
     for error in find_missing(session.cluster, session.provider, console.say):
         console.say(f"warning: {error}; {error.fix}", level="warning")

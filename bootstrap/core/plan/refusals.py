@@ -18,15 +18,14 @@ from bootstrap.apps.stacks.document import claimed_ports
 from bootstrap.apps.stacks.images import unbuilt_error
 from bootstrap.apps.stacks.resource import SwarmStack, late_error
 from bootstrap.apps.stacks.unset import unset_error
-from bootstrap.clouds import DENIED
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import FIXED_SETTINGS, Cluster
 from bootstrap.model.resource import Action, AllowsUdp, Change, Resource
 from bootstrap.swarm.network import SwarmNetwork
 from bootstrap.swarm.view import Silence, View
 
-# Codes of refusals that depend on the shell's variables and login. `plan` only mentions them, since `up` may run elsewhere.
-SHELL_REFUSALS = frozenset({"variable_not_set", "E053", *DENIED})
+# Codes of refusals that depend on the shell's variables. `plan` only mentions them, since `up` may run elsewhere.
+SHELL_REFUSALS = frozenset({"variable_not_set", "E053"})
 # Codes of refusals that `plan` only mentions too, since a pipeline can plan before it pushes its images.
 PASSING_REFUSALS = frozenset({"no_such_image"})
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from math import ceil
 
 from bootstrap.inventory.prices.gcp import LIST_PRICES
@@ -11,6 +12,7 @@ from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.costs import Estimate
 from bootstrap.providers.disks import Disk
+from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.gcp.context import settings_of
 from bootstrap.providers.gcp.machines.groups import InstanceGroup
 from bootstrap.providers.gcp.machines.offers import DISK_TYPE, disk_of
@@ -27,6 +29,9 @@ VERSIONS_PER_SECRET = 2  # the agent destroys older ones
 
 def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
     settings = settings_of(cluster)
+    # A group on GCP starts only the first of a pool's types.
+    pools = tuple(replace(pool, machines=pool.machines[:1], warm=reserve_of(pool)) for pool in cluster.pools)
+    cluster = replace(cluster, pools=pools)
     estimate = Estimate(cluster, LIST_PRICES, settings.prices or {}, settings.currency)
     estimate.count_disks(disk_of, DISK_TYPE)
     estimate.count_requests()
