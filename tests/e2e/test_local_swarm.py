@@ -108,6 +108,7 @@ def test_a_second_up_is_an_empty_plan(face: Face) -> None:
         "agents": [],
         "migrations": [],
         "unknown": [],
+        "only_cloud": False,
         "notes": [],
     }
     assert [node["id"] for node in after["nodes"]] == [node["id"] for node in before["nodes"]]

@@ -32,6 +32,7 @@ def test_an_empty_plan_gives_exit_code_0(invoke: Invoke, running: World, file: P
         "changes": [],
         "outdated": [],
         "unknown": [],
+        "only_cloud": False,
         "notes": [],
         "agents": [],
         "migrations": [],
