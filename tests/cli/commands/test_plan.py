@@ -11,7 +11,17 @@ def test_json_of_plan_has_its_documented_shape(invoke: Invoke, world: World, fil
     """The document has the shape that scripts rely on, and nothing was changed or locked."""
     found = document(invoke("plan", file, "-o", "json"))
 
-    assert set(found) == {"cluster", "summary", "changes", "outdated", "unknown", "notes", "agents", "migrations"}
+    assert set(found) == {
+        "cluster",
+        "summary",
+        "changes",
+        "outdated",
+        "unknown",
+        "only_cloud",
+        "notes",
+        "agents",
+        "migrations",
+    }
     assert found["unknown"] == ["swarm"]
     first = found["changes"][0]
     assert set(first) == {"action", "kind", "name", "fields", "disruption"}
