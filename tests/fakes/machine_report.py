@@ -37,6 +37,7 @@ def machine_state(**changed):
 
 def machine_report(**changed):
     return {
+        "booted": "",
         "engine_started": "",
         "tasks": {},
         "endings": {},

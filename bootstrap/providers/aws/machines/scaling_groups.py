@@ -80,7 +80,7 @@ class ScalingGroup(Resource):
         **GROUP_KEYS,
         "machines": InventoryKey("{pool}.machines"),
         "spot": InventoryKey("{pool}.spot"),
-        "pinned": InventoryKey("{pool}.autoscale.tasks"),
+        "pinned": InventoryKey("{pool}.autoscale.tasks or schedule"),
         "target_groups": InventoryKey("{pool}.target_groups"),
         "arrival": InventoryKey("{pool}.timeouts.boot", spell_duration),
         "departure": InventoryKey("timeout of the drain hook", spell_duration),
@@ -136,6 +136,9 @@ class ScalingGroup(Resource):
     @property
     def _cpu_target(self) -> CpuTarget:
         return CpuTarget(self.cpu, self.only_adds)
+
+    def list_scheduled_actions(self) -> list[str]:
+        return self._api.list_scheduled_actions()
 
     def create(self) -> None:
         """Create the group. Its machines boot immediately."""

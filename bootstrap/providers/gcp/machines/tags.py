@@ -142,7 +142,7 @@ def drop_ungrantable_repairs(cluster: Cluster, context: GcpContext, control: Con
 
     A user who may not even log in to the machines only reviews plans, and gets the plan of an operator.
     """
-    if not cluster.repairs or cluster.follows_tasks or _changes_groups(control):
+    if not cluster.repairs or cluster.resizes_pools or _changes_groups(control):
         return cluster
     held = held_permissions(context.gcp, {*_CREATING, _LOGGING_IN})
     if held >= _CREATING or _LOGGING_IN not in held:
@@ -230,7 +230,7 @@ def _may_exist(cluster: Cluster, context: GcpContext, control: Control | None) -
 
 def _changes_groups(control: Control | None) -> bool:
     """Return whether the leader may change a group. `up` records this before it creates the tag."""
-    return any("scale" in pool or "repair" in pool for pool in (control or NO_CONTROL)["pools"].values())
+    return any(pool.keys() & {"scale", "schedule", "repair"} for pool in (control or NO_CONTROL)["pools"].values())
 
 
 def _member(cluster: Cluster) -> str:
