@@ -57,6 +57,7 @@ READ_SETTINGS = (
     "autoscaling:DescribeLifecycleHooks",
     "autoscaling:DescribePolicies",
     "autoscaling:DescribeScalingActivities",
+    "autoscaling:DescribeScheduledActions",
     "autoscaling:DescribeWarmPool",
     "dlm:GetLifecyclePolic*",
     "ec2:DescribeAddresses",
