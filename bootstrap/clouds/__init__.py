@@ -9,6 +9,7 @@ import shlex
 import sys
 import sysconfig
 from collections.abc import Callable
+from enum import Enum
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TypeVar
@@ -18,8 +19,27 @@ from bootstrap.errors import BootstrapError
 Answer = TypeVar("Answer")
 
 
+class Fault(Enum):
+    """A reason for a failed call that passes by itself. The value says what the cloud does."""
+
+    NO_ANSWER = "does not answer"
+    SERVER_ERROR = "reports an internal error"
+    THROTTLED = "limits the rate of calls"
+    NOT_READY = "is not ready"
+
+    @property
+    def may_have_effect(self) -> bool:
+        """Whether the cloud may have made the change all the same."""
+        return self in {Fault.NO_ANSWER, Fault.SERVER_ERROR}
+
+
 class CloudError(BootstrapError):
     """A cloud refused a call or did not answer."""
+
+    @property
+    def fault(self) -> Fault | None:
+        """Why the same call may succeed soon; None if it would fail again."""
+        raise NotImplementedError
 
     @property
     def gone(self) -> bool:

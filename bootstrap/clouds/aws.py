@@ -4,32 +4,40 @@ from __future__ import annotations
 
 import getpass
 import json
-import os
 import re
 import shlex
 import sys
 import threading
+import uuid
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-from bootstrap.clouds import CloudError, install_command
+from bootstrap.clouds import Answer, CloudError, Fault, install_command
 from bootstrap.clouds.reads import Reads
+from bootstrap.clouds.retries import SHORT_TIMEOUT, Retries
 from bootstrap.errors import BootstrapError
 
 SDK = "boto3[crt]>=1.41"  # can use the credentials of `aws login`; the same as in pyproject.toml
 READ_PREFIXES = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # they change nothing
 # The operations of SSM Run Command concern only one machine, so they bypass `before_change` and the cache of reads.
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})
-MAX_ATTEMPTS = 10  # attempts per call by botocore: about two minutes if AWS throttles
+LOOK_PAUSES = (1.0, 2.0, 3.0, 4.0)  # seconds before each look for the effect of a failed call, which AWS lists late
 OPTIONAL_SERVICES = frozenset({"ecr", "freetier", "service-quotas"})  # give up soon if a firewall blocks them
 MAIN_REGION = "us-east-1"  # no account can disable it
 LOGIN_OPERATIONS = frozenset({"AssumeRole", "CreateOAuth2Token"})  # botocore calls them for a role, or to renew a login
 RERUN_HINT = "run the same command again to continue"
 _GONE = re.compile(r"NotFound|NoSuch|NotExist|^404$|InvalidParameterValue\.Missing")
 _THROTTLED = re.compile(r"Throttl|RequestLimitExceeded|TooManyRequests|SlowDown|PriorRequestNotComplete")
+_SERVER_FAILED = re.compile(r"^RequestTimeout|^IDPCommunicationError$|^InternalError$")  # also with a status below 500
+# Matches "OPERATION:ERROR_CODE" if AWS refuses to repeat a change because it is already made.
+_MADE_BEFORE = re.compile(
+    r"^(delete|detach|disassociate|release|remove|replace_route_table|revoke)\w*:.*(NotFound|NoSuch)"
+    r"|^(delete_auto_scaling_group|delete_policy|detach_load_balancer_target_groups):ValidationError$"
+    r"|^schedule_key_deletion:KMSInvalidStateException$|^modify_volume:IncorrectModificationState$"
+)
 _INVALID = re.compile(r"InvalidClientTokenId|UnrecognizedClient|InvalidAccessKeyId|AuthFailure|Signature|TooSkewed")
 _DENIED = re.compile(r"AccessDenied|Unauthorized|^403$|NotAuthorized")
 # AWS has one code for all denials. Only the message names the kind of policy, in a documented form.
@@ -73,14 +81,26 @@ _SETTINGS_FIXES = {  # by botocore's error: what to try before the advice to log
 class AwsError(CloudError):
     """AWS refused the call or did not answer. `reason` is AWS's error code, such as `InvalidVpcID.NotFound`, or ""."""
 
-    def __init__(self, what: str, *, where: str, fix: str, code: str, reason: str = "") -> None:
+    def __init__(
+        self, what: str, *, where: str, fix: str, code: str, reason: str = "", fault: Fault | None = None
+    ) -> None:
         super().__init__(what, where=where, fix=fix, code=code)
         self.reason = reason
+        self._fault = fault
+
+    @property
+    def fault(self) -> Fault | None:
+        return self._fault
 
     @property
     def gone(self) -> bool:
         """Whether the error means that the resource does not exist."""
         return _GONE.search(self.reason) is not None
+
+    @property
+    def lacks_permission(self) -> bool:
+        """Whether the call is denied because the caller's policies do not allow it, and not by another policy."""
+        return self.code == "aws_denied" and not _DENYING_POLICY.search(self.what)
 
 
 class Aws:
@@ -88,12 +108,15 @@ class Aws:
 
     Without a `region`, it is the one in the user's AWS configuration. `before_change` runs before each call that changes
     something. It raises if the run has lost its lock. Calls that only read pass through `reads`, which can cache them.
+    `retries` repeats each call after a passing fault, in place of botocore, whose retries last only seconds.
     """
 
     def __init__(self, region: str, profile: str | None = None, account: str | None = None) -> None:
         self.region = region
         self.before_change: Callable[[], None] = lambda: None
         self.reads = Reads()
+        self.retries = Retries("AWS")
+        self._optional_retries = Retries("AWS", timeout=SHORT_TIMEOUT)
         # The buckets that this run has created, which S3 may not know yet, each with the sleep function for retries.
         self.new_buckets: dict[str, Callable[[float], None]] = {}
         self.profile = profile
@@ -104,17 +127,76 @@ class Aws:
         self._clients: dict[str, Any] = {}
         self._account = ""
 
-    def call(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
-        """Return the answer of one operation, with the content of its `Body` as bytes. Raises AwsError."""
+    def call(
+        self, service: str, operation: str, *, is_done: Callable[[], object] | None = None, **params: Any
+    ) -> dict[str, Any]:
+        """Return the answer of one operation, with the content of its `Body` as bytes. Raises AwsError.
+
+        A change that would create a second resource if it were repeated, and has no client token, needs `is_done`. It
+        looks for the effect of an attempt that has failed. The answer is {} if such an attempt has made the change.
+        """
+        if operation in COMMANDS and operation.startswith(READ_PREFIXES):
+            return self._retry(service, operation, lambda: self._send(service, operation, params))
         if operation in COMMANDS:
-            return self._send(service, operation, params)
+            return self._change(service, operation, params, is_done)
         if not operation.startswith(READ_PREFIXES):
             self.before_change()
             with self.reads.changing():
-                return self._send(service, operation, params)
+                return self._change(service, operation, params, is_done)
         question = (service, operation, repr(sorted(params.items())))
-        answer: dict[str, Any] = self.reads.ask(question, lambda: self._send(service, operation, params))
+        send = partial(self._send, service, operation, params)
+        answer: dict[str, Any] = self.reads.ask(question, lambda: self._retry(service, operation, send))
         return answer
+
+    def _change(
+        self, service: str, operation: str, params: Mapping[str, Any], is_done: Callable[[], object] | None
+    ) -> dict[str, Any]:
+        """Make a change once, however often its call is repeated."""
+        if self._takes_token(service, operation):
+            params = {"ClientToken": str(uuid.uuid4()), **params}
+        is_repeated = False
+        may_be_done = False
+
+        def attempt() -> dict[str, Any]:
+            nonlocal is_repeated, may_be_done
+            if may_be_done and is_done is not None and self._becomes_true(is_done):
+                return {}
+            if is_repeated and operation != "cancel_command":
+                self.before_change()  # the lock may have expired meanwhile
+            is_repeated = True
+            try:
+                return self._send(service, operation, params)
+            except AwsError as error:
+                if may_be_done and _MADE_BEFORE.search(f"{operation}:{error.reason}"):
+                    return {}
+                may_be_done |= error.fault is not None and error.fault.may_have_effect
+                raise
+
+        return self._retry(service, operation, attempt)
+
+    def _takes_token(self, service: str, operation: str) -> bool:
+        meta = self._client(service).meta
+        name = meta.method_to_api_mapping.get(operation)
+        shape = meta.service_model.operation_model(name).input_shape if name else None
+        return shape is not None and "ClientToken" in shape.members
+
+    def _becomes_true(self, look: Callable[[], object]) -> bool:
+        for seconds in LOOK_PAUSES:
+            self.retries.pause(seconds)
+            self.reads.forget()
+            if look():
+                return True
+        return False
+
+    def _retry(self, service: str, operation: str, send: Callable[[], Answer]) -> Answer:
+        """Return the result of `send`. Expired credentials get one more attempt, since botocore may renew them."""
+        retries = self._optional_retries if service in OPTIONAL_SERVICES else self.retries
+        try:
+            return retries.run(_name_call(service, operation), send)
+        except AwsError as error:
+            if "Expired" not in error.reason:
+                raise
+        return retries.run(_name_call(service, operation), send)
 
     def _send(self, service: str, operation: str, params: Mapping[str, Any]) -> dict[str, Any]:
         client = self._client(service)
@@ -139,7 +221,8 @@ class Aws:
                     items += page.get(key) or ()
                 return items
 
-        return list(self.reads.ask((service, operation, key, repr(sorted(params.items()))), read))
+        question = (service, operation, key, repr(sorted(params.items())))
+        return list(self.reads.ask(question, lambda: self._retry(service, operation, read)))
 
     def presign_upload(self, seconds: int, **params: Any) -> str:
         """Return a URL for `put_object` with these parameters, at the endpoint that the machines use. Raises AwsError.
@@ -225,13 +308,8 @@ class Aws:
             raise BootstrapError(
                 "boto3 is not installed", where="provider aws", fix=_install_hint(), code="tool_missing"
             ) from error
-        if service in OPTIONAL_SERVICES:
-            tries = 2
-            timeout = 3
-        else:
-            tries = int(os.environ.get("AWS_MAX_ATTEMPTS") or MAX_ATTEMPTS)
-            timeout = 10
-        retries = {"mode": "standard", "max_attempts": tries}
+        timeout = 3 if service in OPTIONAL_SERVICES else 10
+        retries = {"mode": "standard", "total_max_attempts": 1}
         config = Config(retries=retries, max_pool_connections=32, connect_timeout=timeout, read_timeout=60)
         with translate_errors(service, "connect", self.profile):
             if self._session is None:
@@ -241,9 +319,7 @@ class Aws:
                 core.set_config_variable("region", session.region_name or self.region or None)
                 _share_roles(core, self.region or None)
                 self._session = session
-            client = self._session.client(service, region_name=self.region or None, config=config)
-        client.meta.events.register_first("needs-retry", _give_up)
-        return client
+            return self._session.client(service, region_name=self.region or None, config=config)
 
 
 def _install_hint() -> str:
@@ -299,15 +375,25 @@ def _ask_for_code(question: str) -> str:
     raise CredentialRetrievalError(provider="assume-role", error_msg=what)
 
 
-def _give_up(response: Any, operation: Any, attempts: int, **_: Any) -> None:
-    """Stop after two attempts with expired credentials. botocore would retry for half a minute."""
-    from botocore.exceptions import ClientError  # noqa: PLC0415 - installed with boto3
+def _name_call(service: str, operation: str) -> str:
+    """Return the name that policies use, such as `ec2:CreateVpc`."""
+    return f"{service}:{''.join(part.title() for part in operation.split('_'))}"
 
-    if response is None or attempts <= 1:
-        return
-    _http_response, answer = response
-    if "Expired" in answer.get("Error", {}).get("Code", ""):
-        raise ClientError(answer, operation.name)
+
+def _fault_of_answer(reason: str, status: int) -> Fault | None:
+    if status == 429 or _THROTTLED.search(reason):
+        return Fault.THROTTLED
+    is_exhausted = "Insufficient" in reason  # EC2 reports a lack of capacity as a server error
+    if (status in {408, 500, 502, 503, 504} and not is_exhausted) or _SERVER_FAILED.search(reason):
+        return Fault.SERVER_ERROR
+    return None
+
+
+def _fault_of_connection(error: Exception) -> Fault | None:
+    from botocore import exceptions  # noqa: PLC0415 - installed with boto3
+
+    lost = (exceptions.ConnectionError, exceptions.HTTPClientError, exceptions.IncompleteReadError)
+    return Fault.NO_ANSWER if isinstance(error, lost) else None
 
 
 @contextmanager
@@ -316,7 +402,7 @@ def translate_errors(service: str, operation: str, profile: str | None = None) -
     from botocore.exceptions import BotoCoreError, ClientError, MissingDependencyException  # noqa: PLC0415 - installed with boto3
     from botocore.parsers import ResponseParserError  # noqa: PLC0415 - likewise
 
-    where = f"{service}:{''.join(part.title() for part in operation.split('_'))}"
+    where = _name_call(service, operation)
     check = "aws sts get-caller-identity" + (f" --profile {shlex.quote(profile)}" if profile else "")
     login = f"log in until `{check}` succeeds, then {RERUN_HINT}"
     try:
@@ -330,7 +416,9 @@ def translate_errors(service: str, operation: str, profile: str | None = None) -
             code = "E120"
         else:
             fix, code = _advice(reason, message, status, check)
-        raise AwsError(f"{message.rstrip('.')} ({reason})", where=where, fix=fix, code=code, reason=reason) from error
+        what = f"{message.rstrip('.')} ({reason})"
+        fault = _fault_of_answer(reason, status)
+        raise AwsError(what, where=where, fix=fix, code=code, reason=reason, fault=fault) from error
     except MissingDependencyException as error:
         what = "your kind of AWS login or endpoint needs the package awscrt, which is not installed"
         raise AwsError(what, where=where, fix=_install_hint(), code="tool_missing") from error
@@ -342,11 +430,13 @@ def translate_errors(service: str, operation: str, profile: str | None = None) -
             fix = f"check your network connection, then {RERUN_HINT}"
             code = "aws_unreachable"
         fix = _SETTINGS_FIXES.get(type(error).__name__, "") + fix
-        raise AwsError(str(error).rstrip("."), where=where, fix=fix, code=code) from error
+        raise AwsError(
+            str(error).rstrip("."), where=where, fix=fix, code=code, fault=_fault_of_connection(error)
+        ) from error
     except ResponseParserError as error:
         what = "the answer is not one of AWS"
         fix = f"check your proxy and the variable AWS_ENDPOINT_URL, then {RERUN_HINT}"
-        raise AwsError(what, where=where, fix=fix, code="aws_unreachable") from error
+        raise AwsError(what, where=where, fix=fix, code="aws_unreachable", fault=Fault.NO_ANSWER) from error
     except (FileNotFoundError, PermissionError) as error:  # botocore does not translate these
         what = f"cannot use {error.filename}, which your AWS settings name: {error.strerror}"
         fix = f"correct the profile's `credential_process` or token file, then {RERUN_HINT}"

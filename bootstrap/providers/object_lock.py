@@ -30,16 +30,18 @@ from typing import Any, Protocol
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
 from bootstrap.agent.store import StaleWrite
+from bootstrap.clouds import retries
 from bootstrap.errors import BootstrapError, LockedError
 from bootstrap.providers.base import LockInfo
 from bootstrap.providers.control import translate_store_errors
 from bootstrap.providers.locking import UNKNOWN_HOLDER, alive, awake, check_id, held_error, not_locked_error, started
+from bootstrap.stopping import raise_if_stopping
 
 RENEW_INTERVAL = 15.0  # seconds between two renewals
 MAX_RENEWAL_AGE = 40.0  # seconds until a run checks its lock: well below OPERATOR_LOCK_TTL, as calls take time
 RETRY_INTERVAL = 2.0  # seconds between two attempts while another run holds it
 MAX_LATE_ATTEMPTS = 3  # after the timeout, while no holder is found: it may just have released the lock
-RELEASE_TIMEOUT = 15.0  # seconds to wait for the cloud at the end of a run
+RELEASE_TIMEOUT = 15.0  # seconds to wait for the cloud at the end of a run that has failed
 EXPIRY_HINT = f"the lock of a killed run expires after {OPERATOR_LOCK_TTL:.0f} s"
 BOOT_ID_FILE = "/proc/sys/kernel/random/boot_id"
 PID_NAMESPACE = "/proc/self/ns/pid"
@@ -121,18 +123,25 @@ class Lock:
 
     def check(self) -> None:
         """Raise LockedError if this run cannot be sure that it still holds the lock."""
-        if not self._lost and self._age() > MAX_RENEWAL_AGE:
-            self.beat()
+        for _ in range(2):  # a renewal that has waited for the end of an outage is already old when it succeeds
+            if not self._lost and self._age() > MAX_RENEWAL_AGE:
+                self.beat(older_than=MAX_RENEWAL_AGE)
         if not self._lost and self._age() <= MAX_RENEWAL_AGE:
             return
+        raise_if_stopping()  # Ctrl-C ends a renewal that waits
         why = "another run took or deleted it" if self._lost else "its bucket does not respond"
         fix = "run the same command again to continue"
         what = f"this run has lost the cluster's lock: {why}"
         raise LockedError(what, where=self._file.cluster, fix=fix, code="lock_lost")
 
-    def beat(self) -> None:
-        """Renew the lock. Errors are ignored: the next call tries again, unless another run has the lock."""
+    def beat(self, older_than: float = 0.0) -> None:
+        """Renew the lock, unless another thread has done so in the last `older_than` seconds.
+
+        Errors are ignored: the next call tries again, unless another run has the lock.
+        """
         with self._mutex, suppress(AgentError, BootstrapError):
+            if self._age() < older_than:
+                return
             try:
                 self._write(self._tag)
             except StaleWrite:  # the object may still be ours with another tag, if the answer to a write was lost
@@ -198,12 +207,14 @@ def locked(
     renewer = threading.Thread(target=lock.live, args=(stop_renewing,), name="lock", daemon=True)
     renewer.start()
     api.before_change = lock.check
+    patience = RELEASE_TIMEOUT
     try:
         yield info
+        patience = retries.TIMEOUT  # the release also deletes the bucket after a `down`
     finally:
         api.before_change = former_hook
         stop_renewing.set()
-        renewer.join(RELEASE_TIMEOUT)
+        renewer.join(patience)
 
 
 def holder(file: LockFile) -> LockInfo | None:

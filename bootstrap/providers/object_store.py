@@ -76,12 +76,12 @@ class BucketStores(CloudStores):
 
     @abstractmethod
     def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
-        """Write the object like `put`, except that the cloud's SDK may have repeated the call."""
+        """Write the object like `put`, except that the call may have been repeated."""
 
     def put(self, key: str, body: bytes, *, match: str | None = None, absent: bool = False) -> str:
         """Write the object and return its version. Raise StaleWrite if the condition `match` or `absent` fails.
 
-        If the answer to a write is lost, the SDK repeats it, and the cloud refuses the repetition. The write counts as
+        If the answer to a write is lost, it is repeated, and the cloud refuses the repetition. The write counts as
         successful if the object then has this content.
         """
         try:

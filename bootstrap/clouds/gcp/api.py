@@ -11,7 +11,6 @@ import copy
 import json
 import logging
 import os
-import random
 import threading
 import time
 import uuid
@@ -22,14 +21,14 @@ from typing import Any, cast
 
 from bootstrap.agent.gcp.instances import silent_scopes
 from bootstrap.awaiting import awaiting
-from bootstrap.clouds import install_command
+from bootstrap.clouds import Answer, CloudError, Fault, install_command
 from bootstrap.clouds.gcp.errors import LOGIN_HINT, RERUN_HINT, GcpError, explain_error
 from bootstrap.clouds.reads import Reads
+from bootstrap.clouds.retries import Retries
 from bootstrap.errors import BootstrapError
 
 SDK = "google-cloud-compute>=1.51"  # the same version as in pyproject.toml
-MAX_ATTEMPTS = 8  # attempts per call if Google is busy: about a minute
-MAX_RETRY_INTERVAL = 16.0  # seconds between two attempts
+CONNECT_TIMEOUT = 10.0  # seconds
 REQUEST_TIMEOUT = 60.0  # seconds for one answer
 WAIT_TIMEOUT = 150.0  # the same for `wait`, which Google answers after two minutes at the latest
 OPERATION_TIMEOUT = 1800.0  # seconds for an operation, such as deleting a group whose machines shut down slowly
@@ -63,7 +62,7 @@ class Reply:
 class Gcp:
     """One project in one region. Safe to use from several threads.
 
-    `before_change` runs before each call that changes something. It raises if the run has lost its lock.
+    `before_change` runs before each attempt of a call that changes something. It raises if the run has lost its lock.
 
     Calls that only read pass through `reads`, which can cache their answers until the next change.
     """
@@ -75,6 +74,7 @@ class Gcp:
         self.reads = Reads()
         self._missing: set[str] | None = None  # see `partial_lists`; None if lists must be complete
         self._sleep = sleep
+        self._retries = Retries("Google Cloud", sleep)
         self._lock = threading.RLock()
         self._clients: dict[object, Any] = {}  # also the session and the credentials; copies of this object share them
 
@@ -182,11 +182,11 @@ class Gcp:
             fields[call.body_field] = _as_message(call.body_type, body)
 
         def start(request: Mapping[str, Any]) -> Any:
+            self.before_change()
             with _translate_call_errors(where, self.project):
                 return call.method(client, request=request, timeout=REQUEST_TIMEOUT, retry=None)
 
         def send() -> dict[str, Any]:
-            self.before_change()
             request = {**fields, **more}
             if call.has_id:
                 request["request_id"] = str(uuid.uuid4())
@@ -222,8 +222,6 @@ class Gcp:
         where = f"{service}:{method} {path.partition('?')[0]}"
         if changes is None:
             changes = method != "GET"
-        if changes:
-            self.before_change()
         payload: dict[str, Any]
         if isinstance(body, bytes):
             payload = {"data": body, "headers": {"Content-Type": "application/octet-stream"}}
@@ -234,14 +232,16 @@ class Gcp:
         waits = path.endswith("/wait")
 
         def send() -> Reply:
-            timeout = WAIT_TIMEOUT if waits else REQUEST_TIMEOUT
+            if changes:
+                self.before_change()
+            timeout = (CONNECT_TIMEOUT, WAIT_TIMEOUT if waits else REQUEST_TIMEOUT)
             answer = session.request(method, url, params=query, timeout=timeout, **payload)
             if answer.status_code >= 400:
                 raise _rest_error(answer.status_code, answer.content, where, self.project)
             return Reply({name.lower(): value for name, value in answer.headers.items()}, answer.content)
 
         def attempt() -> Reply:
-            return cast("Reply", self._attempt(where, send))
+            return self._attempt(where, send)
 
         if changes:
             with self.reads.changing():
@@ -269,10 +269,9 @@ class Gcp:
         `send` uses another ID each time: with the same one, Google would only return the failed operation.
         """
         with self.reads.changing():
-            done: dict[str, Any] = self._attempt(
-                where, lambda: self._wait_for(send(), where), lambda error: error.failed_busy
+            return self._retries.run(
+                f"the operation {where}", lambda: self._wait_for(send(), where), _fault_of_operation
             )
-            return done
 
     def _wait_for(self, operation: dict[str, Any], where: str) -> dict[str, Any]:
         """Return the operation once it is done. Raises GcpError if it fails or takes too long."""
@@ -293,24 +292,17 @@ class Gcp:
     def _full_path(self, path: str) -> str:
         return path if path.startswith("projects/") else f"projects/{self.project}/{path}"
 
-    def _attempt(
-        self, where: str, send: Callable[[], Any], busy: Callable[[GcpError], bool] = lambda error: error.busy
-    ) -> Any:
-        """Return the result of `send`, repeated while Google is `busy`.
+    def _attempt(self, where: str, send: Callable[[], Answer]) -> Answer:
+        """Return the result of `send`, repeated after each passing fault.
 
-        Most changes carry an ID, so they happen once.
+        A change happens once: it has an ID or a condition, or it creates something with a unique name.
         """
-        pause = 1.0
-        for left in reversed(range(MAX_ATTEMPTS)):
-            try:
-                with translate_errors(where):
-                    return send()
-            except GcpError as error:
-                if not left or not busy(error) or error.code == "E120":
-                    raise
-            self._sleep(pause * random.uniform(0.5, 1.0))  # noqa: S311 - jitter
-            pause = min(2 * pause, MAX_RETRY_INTERVAL)
-        raise AssertionError(where)
+
+        def attempt() -> Answer:
+            with translate_errors(where):
+                return send()
+
+        return self._retries.run(where, attempt)
 
     def _client(self, client_class: Any) -> Any:
         with self._lock:
@@ -335,6 +327,15 @@ class Gcp:
             if "credentials" not in self._clients:
                 self._clients["credentials"] = _read_credentials(self.project)
             return self._clients["credentials"]
+
+
+def _fault_of_operation(error: CloudError) -> Fault | None:
+    """Return why an operation that has failed may succeed if it is started again, or None."""
+    if not isinstance(error, GcpError):
+        return None
+    if error.reason == "INTERNAL_ERROR":
+        return Fault.SERVER_ERROR
+    return Fault.NOT_READY if error.failed_busy else None
 
 
 def uses_credentials() -> bool:
@@ -381,6 +382,8 @@ def translate_errors(where: str) -> Iterator[None]:
         fix = f"check your network connection, then {RERUN_HINT}"
         raise GcpError(_first_line(error), where=where, fix=fix, code="gcp_unreachable") from error
     except GoogleAuthError as error:
+        if error.retryable:  # the server that renews tokens has failed
+            raise GcpError(_first_line(error), where=where, fix=RERUN_HINT, code="gcp_refused", status=503) from error
         raise GcpError(_first_line(error), where=where, fix=LOGIN_HINT, code="E120", status=401) from error
 
 

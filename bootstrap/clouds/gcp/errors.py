@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from bootstrap.clouds import CloudError
+from bootstrap.clouds import CloudError, Fault
 
 RERUN_HINT = "run the same command again to continue"
 LOGIN_COMMAND = "gcloud auth login --update-adc"  # logs in both `gcloud`, for its tunnels, and Google's libraries
@@ -19,6 +19,7 @@ APIS = (
     "iap.googleapis.com",
 )
 _BUSY = re.compile(r"ateLimitExceeded|RATE_LIMIT_EXCEEDED|resourceNotReady|operationInProgress|backendError")
+_THROTTLED = re.compile(r"ateLimitExceeded|RATE_LIMIT_EXCEEDED")
 _BUSY_OPERATION = re.compile(r"RESOURCE_NOT_READY|OPERATION_RATE_EXCEEDED|CONCURRENT_OPERATIONS_QUOTA_EXCEEDED")
 _EXISTS = {"alreadyExists", "ALREADY_EXISTS", "RESOURCE_ALREADY_EXISTS", "conflict"}
 _NEW_ACCOUNT = re.compile(r"unknown service account|service ?account\b.*(does not exist|not found)", re.IGNORECASE)
@@ -67,9 +68,14 @@ class GcpError(CloudError):
         return "resourceInUse" in self.reason or "RESOURCE_IN_USE" in self.reason
 
     @property
-    def busy(self) -> bool:
-        """Whether the same call may succeed soon, or Google did not answer."""
-        return self.status in {0, 429, 500, 502, 503, 504} or bool(_BUSY.search(self.reason))
+    def fault(self) -> Fault | None:
+        if self.status == 0:
+            return Fault.NO_ANSWER if self.code == "gcp_unreachable" else None
+        if self.status == 429 or _THROTTLED.search(self.reason):
+            return Fault.THROTTLED
+        if self.status in {408, 500, 502, 503, 504} or self.reason == "backendError":
+            return Fault.SERVER_ERROR
+        return Fault.NOT_READY if _BUSY.search(self.reason) else None
 
     @property
     def failed_busy(self) -> bool:
@@ -159,7 +165,7 @@ def _advise_on_call(error: GcpError) -> tuple[str, str]:
         fix = f"check that the service account exists; a new one needs some minutes, then {RERUN_HINT}"
     elif error.gone:
         fix = f"check that the resources which the inventory names exist, then {RERUN_HINT}"
-    elif error.busy or error.stale or error.status in {408, 499} or error.reason in {"ABORTED", "aborted"}:
+    elif error.fault or error.stale or error.status == 499 or error.reason in {"ABORTED", "aborted"}:
         fix = RERUN_HINT
     else:
         fix = PERMANENT_HINT

@@ -18,7 +18,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.remote.background import in_background
 
-LIST_TIMEOUT = 20.0  # seconds; a cloud's library retries for minutes if the network is the cause of the failure
+LIST_TIMEOUT = 20.0  # seconds; calls are retried for minutes if the network is the cause of the failure
 
 
 @contextmanager

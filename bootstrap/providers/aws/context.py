@@ -43,7 +43,7 @@ BUSY = "ScalingActivityInProgress"  # AWS's error code while it is changing a gr
 DEAD_STATES = frozenset({"deleting", "deleted", "failed", "rejected", "expired"})  # states of unusable resources
 # The next three patterns are matched against "OPERATION:ERROR_CODE".
 _NOT_LISTED_YET = re.compile(r"NotFound$|:Gateway\.NotAttached$")  # a new resource is not known everywhere yet
-# The call had succeeded, but its answer was lost and botocore repeated it.
+# The call had succeeded, but its answer was lost and it was repeated.
 _ALREADY_DONE = re.compile(
     r"^(create_route|attach|associate|authorize)\w*"
     r":(RouteAlreadyExists|Resource\.AlreadyAssociated|InvalidPermission\.Duplicate)$"

@@ -79,7 +79,7 @@ class Handover:
         with self._deleted_afterwards(f"replies/{secrets.token_hex(16)}") as key:
             url = urlsplit(self.aws.presign_upload(URL_LIFETIME, Bucket=s3.name, Key=key, **ENCRYPTED))
             place = {"endpoint": f"https://{url.netloc}", "path": url.path, "query": url.query}
-            yield {**place, "headers": UPLOAD_HEADERS}, lambda: bytes(s3.call("get_object", Key=key)["Body"])
+            yield {**place, "headers": UPLOAD_HEADERS}, lambda: bytes(s3.read(key)["Body"])
 
     @contextmanager
     def _deleted_afterwards(self, name: str) -> Iterator[str]:

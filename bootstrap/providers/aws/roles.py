@@ -40,6 +40,7 @@ from bootstrap.providers.aws.policies import (
 
 POLICY_NAME = "bootstrap"  # name of a role's inline policy; other attached policies are not changed
 # IAM's errors for a repeated call. LimitExceeded means that the profile already has a role.
+PROPAGATION_TIMEOUT = 120.0  # seconds until all of IAM knows a change
 ALREADY_DONE = frozenset({"EntityAlreadyExists", "LimitExceeded"})
 
 
@@ -72,9 +73,9 @@ class InstanceRole(Resource):
 
         Raises BootstrapError if a role or profile of that name does not belong to the cluster.
         """
-        # If an answer is lost, botocore repeats the call, and IAM refuses that because the first call has succeeded.
-        # This `patience` (in seconds) allows exactly one more attempt, which finds what the first one has created.
-        self.context.retry(self._complete, lambda error: error.reason in ALREADY_DONE, patience=RETRY_INTERVAL)
+        # If an answer is lost, the call is repeated, and IAM refuses that because the first call has succeeded.
+        # `patience` allows one more attempt for each of the three such calls, which finds what it has created.
+        self.context.retry(self._complete, lambda error: error.reason in ALREADY_DONE, patience=3 * RETRY_INTERVAL)
 
     def _complete(self) -> None:
         """Create the role and the profile if they are missing, write the policy, and put the role into the profile."""
@@ -148,8 +149,15 @@ class InstanceRole(Resource):
             self._drop("delete_role", **role)
 
     def _drop(self, operation: str, **params: Any) -> None:
-        """Call IAM to remove something. Succeeds if it does not exist."""
-        call_or_empty(self.context, "iam", operation, **params)
+        """Call IAM to remove something. Succeeds if it does not exist.
+
+        IAM reports a conflict until it knows that what used the role or profile was removed.
+        """
+        self.context.retry(
+            lambda: call_or_empty(self.context, "iam", operation, **params),
+            lambda error: error.reason == "DeleteConflict",
+            PROPAGATION_TIMEOUT,
+        )
 
 
 def wanted_roles(context: AwsContext, scope: Scope) -> list[InstanceRole]:

@@ -288,7 +288,7 @@ class SsmRunner:
 
     def _send(self, script: str, timeout: float) -> str:
         """Send a script to the instance and return the command's ID."""
-        params = {"commands": [script], "executionTimeout": [str(round(timeout) + 15)]}
+        params = {"commands": [ssm_scripts.identify(script)], "executionTimeout": [str(round(timeout) + 15)]}
         sent = self._call(
             "send_command",
             InstanceIds=[self.instance],

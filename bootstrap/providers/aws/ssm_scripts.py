@@ -7,6 +7,7 @@ process's public key. A *page* is the part of a reply that fits into the output 
 from __future__ import annotations
 
 import re
+import secrets
 import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -16,6 +17,7 @@ from bootstrap.providers.aws import encryption
 
 MAX_REPLY_LENGTH = 20_000  # characters per reply: AWS truncates after 24,000
 FILES = "/run/bootstrap-call."  # the beginning of each path that a call creates
+CALL_ID = "@CALL_ID@"  # its first occurrence in a script is replaced by `identify`
 # Prints the path and the content of a new file with a password. The path begins with $0.
 KEEP_PASSWORD = f'file=$(mktemp "$0XXXXXX") && echo "$file" && {encryption.NEW_PASSWORD} | tee "$file"'
 
@@ -74,8 +76,7 @@ def run_and_reply(*, arguments: str, run: str, files: str, timeout: float) -> st
     set ahead, so that none is deleted while in use. `$size` is read once, because a process in the background may still
     be writing to `out`.
     """
-    return f"""\
-umask 077
+    script = f"""\
 find /run -maxdepth 1 -name 'bootstrap-call.*' -mmin +10 -exec rm -rf {{}} +
 {arguments}
 folder=$(mktemp -d {files}XXXXXX) || exit 125
@@ -94,6 +95,34 @@ head -c {MAX_REPLY_LENGTH} "$folder/reply"
 rm -f "$folder/out" "$folder/err" "$folder/password"
 [ "$length" -gt {MAX_REPLY_LENGTH} ] || rm -rf "$folder"
 """
+    return _run_once(script, files, timeout)
+
+
+def _run_once(script: str, files: str, timeout: float) -> str:
+    """Return a script that runs `script` only once, and prints the same result each time that it arrives.
+
+    Run Command has no client token, so a call whose answer was lost delivers the script again. The copy of the result has
+    only what AWS keeps too, and a later call deletes it after ten minutes.
+    """
+    return f"""\
+umask 077
+sent={files}sent-{CALL_ID}
+mkdir -p "$sent" && exec 9<"$sent" && flock 9 || exit 125
+if [ ! -e "$sent/out" ]; then
+(
+touch -d "@$(($(date +%s) + {timeout:.0f}))" "$sent"
+{script}) >"$sent/out" 2>"$sent/err" 9<&-
+echo $? >"$sent/code"
+fi
+cat "$sent/out"
+cat "$sent/err" >&2
+exit "$(cat "$sent/code" || echo 125)"
+"""
+
+
+def identify(script: str) -> str:
+    """Return the script with a new ID, with which a machine recognises a repetition."""
+    return script.replace(CALL_ID, secrets.token_hex(8), 1)
 
 
 class Header(NamedTuple):

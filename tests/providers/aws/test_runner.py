@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import random
@@ -12,6 +13,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -75,6 +77,10 @@ class World:
             code = relay.relay(*arguments, stdout=stdout.fileno(), stderr=stderr.fileno())
         return shlex.join(["sh", "-c", f'cat "$0"; cat "$1" >&2; exit {code}', *map(str, files)])
 
+    def list_files(self) -> list[Path]:
+        """What is in `/run`, besides the copies of what AWS keeps."""
+        return [file for file in self.run.iterdir() if ".sent-" not in file.name]
+
     def count_commands(self) -> int:
         return sum(call.name == "ssm:SendCommand" for call in self.cloud.calls)
 
@@ -122,7 +128,7 @@ def test_aws_does_not_see_the_input(world: World) -> None:
     assert [text for text in world.history if "CANARY" in text] == []
     (request,) = stored
     assert [text for text in decode_all(request) if "CANARY" in text] == []
-    assert (world.count_commands(), world.versions(), list(world.run.iterdir())) == (2, [], [])
+    assert (world.count_commands(), world.versions(), world.list_files()) == (2, [], [])
 
 
 def test_the_history_has_neither_the_arguments_nor_the_output_of_a_users_command(world: World) -> None:
@@ -130,7 +136,7 @@ def test_the_history_has_neither_the_arguments_nor_the_output_of_a_users_command
 
     assert run_for_user(world.runner, argv, 60.0) == Result(7, "CANARY-out\n", "CANARY-err\n")
     assert [text for text in world.history if "CANARY" in text] == []
-    assert (world.count_commands(), world.versions(), list(world.run.iterdir())) == (2, [], [])
+    assert (world.count_commands(), world.versions(), world.list_files()) == (2, [], [])
 
 
 def test_the_history_has_no_output_of_our_own_commands(world: World) -> None:
@@ -163,7 +169,7 @@ def test_nothing_runs_if_its_output_cannot_be_encrypted(world: World) -> None:
 
 def test_a_users_command_does_not_run_after_a_restart_has_deleted_its_password(world: World) -> None:
     def restart(instance: str, script: str) -> tuple[int, str, str]:
-        for file in world.run.iterdir():
+        for file in world.list_files():
             file.unlink()
         return world.run_script(instance, script)
 
@@ -253,6 +259,35 @@ def test_a_started_command_runs_once(world: World) -> None:
     assert [world.runner.run(count).stdout.strip() for _ in range(2)] == ["1", "2"]
 
 
+@pytest.mark.parametrize(("how", "stdin"), [("run", ""), ("run", "unused"), ("run_privately", "")])
+def test_a_command_that_is_sent_again_runs_once(world: World, how: str, stdin: str) -> None:
+    file = world.run.parent / "count"
+    answers = itertools.cycle([[Fault("lost")], [Fault("lost")], []])
+    world.cloud.faults.hitting = lambda call, _: next(answers) if call.operation == "SendCommand" else []
+
+    result = getattr(world.runner, how)(["sh", "-c", f"echo >>{file}; echo CANARY; exit 3"], stdin=stdin)
+
+    assert (result, file.read_text(), world.list_files()) == (Result(3, "CANARY\n"), "\n", [])
+    kept = [text for copy in world.run.glob("*/*") for text in decode_all(copy.read_text())]
+    assert kept != []
+    assert [text for text in kept if "CANARY" in text] == []
+
+
+def test_a_repeated_script_waits_for_the_first_one(world: World) -> None:
+    file = world.run.parent / "count"
+    replies = []
+
+    def run_twice(instance: str, script: str) -> tuple[int, str, str]:
+        with ThreadPoolExecutor(2) as threads:
+            replies.extend(threads.map(world.run_script, [instance] * 2, [script] * 2))
+        return replies[-1]
+
+    world.cloud.machines.answer = run_twice
+
+    assert world.runner.run(["sh", "-c", f"sleep 0.2; echo >>{file}; echo done"]).stdout == "done\n"
+    assert (replies[0], file.read_text()) == (replies[1], "\n")
+
+
 def test_a_started_command_does_not_answer_another(world: World) -> None:
     world.runner.start(["echo", "first"], 60.0)
 
@@ -280,7 +315,7 @@ def test_long_output_is_complete(world: World) -> None:
     result = world.runner.run([sys.executable, "-c", program])
 
     assert (result.code, len(result.stdout.split())) == (3, 9999)
-    assert list(world.run.iterdir()) == []
+    assert world.list_files() == []
 
 
 def test_a_large_output_takes_no_pages_with_the_printed_policies(world: World, monkeypatch) -> None:
@@ -302,7 +337,7 @@ def test_a_large_output_takes_no_pages_with_the_printed_policies(world: World, m
     assert {call.principal.rpartition("/")[2] for call in uploads} == {"operator"}
     assert [text for text in world.history if "X-Amz-Signature" in text] == []
     world.cloud.checked = False
-    assert (world.count_commands(), world.versions(), list(world.run.iterdir())) == (4, [], [])
+    assert (world.count_commands(), world.versions(), world.list_files()) == (4, [], [])
 
 
 def test_a_large_output_is_read_in_pages_if_its_upload_is_refused(world: World, monkeypatch) -> None:
@@ -311,7 +346,7 @@ def test_a_large_output_is_read_in_pages_if_its_upload_is_refused(world: World, 
     result = world.runner.run_privately([sys.executable, "-c", NOISE.format(60_000)])
 
     assert (result.code, len(result.stdout)) == (3, 120_001)
-    assert (world.versions(), list(world.run.iterdir())) == ([], [])
+    assert (world.versions(), world.list_files()) == ([], [])
 
 
 def test_an_output_that_is_lost_between_two_pages_is_an_error(world: World) -> None:
@@ -339,7 +374,7 @@ def test_the_next_call_deletes_the_folder_of_a_cancelled_one(world: World) -> No
     result = world.runner.run([sys.executable, "-c", program], timeout=3600)
 
     assert float(result.stdout) > 3500
-    assert [one.name for one in world.run.iterdir()] == [young.name]
+    assert world.list_files() == [young]
 
 
 @pytest.mark.parametrize("template", ["{{.Names}}", "{{{.ID}}} {{{{", "it's {{ssm:token}}"])

@@ -134,8 +134,8 @@ def test_a_call_that_waits_ends_after_google_answers(project: Project, monkeypat
     session = api._authorized()
     request = session.request
 
-    def recorded(method: str, url: str, *, timeout: float, **given: Any) -> Any:
-        limits.append((url.rpartition("/")[2], timeout))
+    def recorded(method: str, url: str, *, timeout: tuple[float, float], **given: Any) -> Any:
+        limits.append((url.rpartition("/")[2], timeout[1]))
         return request(method, url, timeout=timeout, **given)
 
     monkeypatch.setattr(session, "request", recorded)

@@ -314,6 +314,7 @@ class Cloud:
     allowance: Allowance = field(default_factory=Allowance)
     known: dict[str, float] = field(default_factory=dict)  # time of each principal's first request
     linked: dict[str, float] = field(default_factory=dict)  # creation time of service-linked roles
+    tokens: dict[str, Any] = field(default_factory=dict)  # the answer to each call that had a client token
     # Whether the current caller could change such a key policy later.
     keeps: Callable[[str], bool] = lambda _policy: True
     checked: bool = False  # whether signatures and permissions are checked

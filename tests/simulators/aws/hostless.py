@@ -50,6 +50,7 @@ from tests.simulators.regions.stand_ins import StandInSwarm
 
 COMMAND = re.compile(r"^set -- (.+)\nfolder=", re.MULTILINE | re.DOTALL)
 ENCRYPTED_COMMAND = re.compile(r"^arguments=\$\(echo (\S+) .* file:(\S+)", re.MULTILINE)
+SENT = re.compile(r"^sent=(\S+)$", re.MULTILINE)
 PUBLIC_KEY = re.compile(r"^echo (\S+) \| base64 -d", re.MULTILINE)
 # The scripts of the releases up to version 0.4.
 RELEASED_COMMAND = re.compile(r'^timeout -k \S+ \S+ (.+) <"\$folder/in"', re.MULTILINE | re.DOTALL)
@@ -79,10 +80,11 @@ class Members(Imagined):
 
     def __init__(self) -> None:
         super().__init__()
-        self.answer = self._answered
+        self.answer = self._answer_once
         self.swarms: dict[str, StandInSwarm] = {}
         self.boot_time = 0.0
         self._passwords: dict[str, str] = {}  # by the path of their file
+        self._results: dict[str, tuple[int, str, str]] = {}  # by the folder in which a machine would keep them
 
     def live(self) -> None:
         """Let new machines join and terminating ones leave. Must be called repeatedly, by one thread."""
@@ -109,6 +111,14 @@ class Members(Imagined):
                 if one.state == "running" and UID in tags and not in_reserve:
                     clusters.setdefault(tags[UID], (tags, []))[1].append(_instance(one, tags))
         yield from clusters.values()
+
+    def _answer_once(self, instance: str, script: str) -> tuple[int, str, str]:
+        sent = SENT.search(script)
+        if sent is None:
+            return self._answered(instance, script)
+        if sent[1] not in self._results:
+            self._results[sent[1]] = self._answered(instance, script)
+        return self._results[sent[1]]
 
     def _answered(self, instance: str, script: str) -> tuple[int, str, str]:
         """The output of SsmRunner's script: the encrypted reply of that machine's agent."""

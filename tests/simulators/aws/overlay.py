@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -83,10 +84,21 @@ def answer(original: Any, self: Any, request: Any) -> Any:
         if refused := refused or refuse_region(call) or refuse_fleet(call) or refuse_new_bucket(call):
             found = refused
         else:
-            call, found = _checked(cloud, call, normal, lambda: answer_plan(call) or original(self, request))
+            call, found = _checked(cloud, call, normal, lambda: _once(cloud, call, partial(original, self, request)))
         cloud.calls.append(replace(call, error=_code(found)))
     if "lost" in kinds:
         raise ConnectionClosedError(endpoint_url=request.url)
+    return found
+
+
+def _once(cloud: Cloud, call: Call, carry_out: Callable[[], Any]) -> Any:
+    """The answer. A repeated client token gets that of the first call; volumes.py has the rules for volumes."""
+    token = call.parameters.get("ClientToken")
+    if token is None or call.operation == "CreateVolume":
+        return answer_plan(call) or carry_out()
+    found = cloud.tokens.get(token) or carry_out()
+    if not _code(found):
+        cloud.tokens[token] = found
     return found
 
 
@@ -164,6 +176,8 @@ def install(cloud: Cloud | None = None) -> Iterator[Cloud]:
         found = stack.enter_context(raised(cloud or Cloud()))
         stack.enter_context(patch("botocore.session.create_loader", loader))
         stack.enter_context(patch("botocore.endpoint.time", SimpleNamespace(sleep=found.sleep)))
+        clock = SimpleNamespace(sleep=found.sleep, monotonic=time.monotonic)
+        stack.enter_context(patch("bootstrap.clouds.retries.time", clock))
         stack.enter_context(patch.object(Aws, "_create_client", shared_client))
         stack.enter_context(mock_aws())
         yield found

@@ -79,6 +79,8 @@ class GroupApi:
                     self.name, lambda: test(find_group(self.context, self.name) or {}), patience, POLL_INTERVAL
                 )
         except BootstrapError as error:
+            if error.code != "aws_late":
+                raise
             fix = f"see the group's activity in the AWS console, then {error.fix}"
             raise BootstrapError(f"{what} after {patience:.0f} s", where=self.name, fix=fix, code="aws_late") from error
 

@@ -150,7 +150,7 @@ class ScalingGroup(Resource):
             if self.target_groups:
                 params["TargetGroupARNs"] = target_arns(self.context, self.target_groups)
             self._save("create_auto_scaling_group", params, is_mixed=False)
-        except AwsError as error:  # if an answer is lost, botocore repeats the call
+        except AwsError as error:  # if an answer is lost, the call is repeated
             if error.reason != "AlreadyExists" or not find_group(self.context, self.name):
                 raise
         self._api.set_cpu_target(self._cpu_target, before=NO_CPU_TARGET)

@@ -69,7 +69,7 @@ class SnapshotSchedule(Resource):
         else:
             tags = tags_of({"Tags": context.new_tags(self.name, {POOL: self.pool})})
             allowed = {key: value for key, value in tags.items() if accepts_tag(key)}
-            self._call("create_lifecycle_policy", Tags=allowed, **body)
+            self._call("create_lifecycle_policy", is_done=self._find, Tags=allowed, **body)
         _, *duplicates = context.wait_for(self.name, self._find)
         self._delete(duplicates)
 

@@ -37,7 +37,7 @@ class Ec2Resource(Resource):
         return (f"vpc/{self.context.cluster}",)
 
     def _found(self) -> list[dict[str, Any]]:
-        """Return EC2's descriptions of this resource. There can be duplicates if botocore has repeated a call."""
+        """Return EC2's descriptions of this resource. There can be duplicates if AWS has listed the first one late."""
         return find_resources(self.context, self.ec2_type, self.name)
 
     def _states(self) -> set[str]:
@@ -56,11 +56,11 @@ class Ec2Resource(Resource):
     def _ensure(self, find: Callable[[], list[dict[str, Any]]], operation: str, **params: Any) -> list[dict[str, Any]]:
         """Return the result of `find`. If that is empty, first call the EC2 `operation`, and wait until `find` sees it.
 
-        If the name or range is taken, the resource may be ours: botocore repeats a call whose answer was lost.
+        If the name or range is taken, the resource may be ours: a call whose answer was lost is repeated.
         """
         if not find():
             try:
-                call_when_ready(self.context, operation, **params)
+                call_when_ready(self.context, operation, is_done=find, **params)
             except AwsError as error:
                 if not _TAKEN.search(error.reason):
                     raise

@@ -14,7 +14,6 @@ the cluster's resources of one type. `call_when_ready` and `delete_when_unused` 
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
@@ -68,7 +67,7 @@ class InternetGateway(Ec2Resource):
     attached: bool = True
 
     def create(self) -> None:
-        """Create and attach it. Delete duplicates, which botocore creates if it repeats a call."""
+        """Create and attach it. Delete duplicates, which a repeated call can create."""
         gateway, *copies = self._find_or_create("create_internet_gateway")
         for copy in copies:
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=copy["InternetGatewayId"])
@@ -308,7 +307,6 @@ class VpcEndpoint(Ec2Resource):
         params = {
             "VpcId": own_vpc_id(self.context),
             "ServiceName": self.service,
-            "ClientToken": secrets.token_hex(16),  # botocore repeats it with a repeated call
         }
         if self.tables:
             return {

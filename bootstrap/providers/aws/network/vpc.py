@@ -42,7 +42,7 @@ class Vpc(Ec2Resource):
         return (f"control/{self.context.cluster}",)
 
     def create(self) -> None:
-        """Create it. Delete an empty duplicate, which botocore creates if it repeats a call."""
+        """Create it. Delete an empty duplicate, which a repeated call can create."""
         vpc, *copies = self._find_or_create("create_vpc", CidrBlock=self.cidr)
         for copy in copies:
             delete_when_unused(self.context, "delete_vpc", VpcId=copy["VpcId"])

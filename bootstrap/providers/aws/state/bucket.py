@@ -138,6 +138,7 @@ class Bucket(Resource):
             return
         self.s3.delete_all("", but=(f"{self.context.cluster}/lock/",))
         self._change("delete_bucket_tagging")
+        self.context.wait_for(self.key, lambda: not self.s3.tags())  # S3 can show deleted tags for some seconds
         self.context.retry(lambda: delete_if_unused(self.s3), is_busy)
 
     def _protect_backups(self) -> None:

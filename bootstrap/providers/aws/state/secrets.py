@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -42,8 +43,10 @@ from bootstrap.providers.aws.names import aws_key
 from bootstrap.providers.aws.policies import Document, Scope, allow, compare_policies, digest, document
 from bootstrap.providers.aws.roles import find_profile_roles, find_role_arn, find_roles_in_use
 from bootstrap.providers.object_store import SECRETS
+from bootstrap.stopping import raise_if_stopping
 
 DELETION_DAYS = 7  # days until KMS deletes a key: the minimum
+TAG_TIMEOUT = 330.0  # seconds until policies see the tags of a new key: five minutes, and a margin for clocks
 PENDING_DELETION = "PendingDeletion"
 # What administrators need. Excludes all that gives access to secrets: decryption, grants and re-encryption.
 ADMINISTRATION = (
@@ -114,9 +117,24 @@ class Key(Resource):
     def delete(self) -> None:
         """Schedule the key's deletion, since KMS deletes no key at once, and free its alias for a later `up`."""
         for key in find_keys(self.context, self.name):
-            self.context.aws.call("kms", "schedule_key_deletion", KeyId=key, PendingWindowInDays=DELETION_DAYS)
+            self._schedule_deletion(key)
         if describe_key(self.context, self.alias) is not None:
             self.context.aws.call("kms", "delete_alias", AliasName=self.alias)
+
+    def _schedule_deletion(self, key: str) -> None:
+        """Retry a denial while the key is new: a policy may allow this only by the key's tags, which count late."""
+
+        def is_too_new(error: AwsError) -> bool:
+            if not error.lacks_permission:
+                return False
+            raise_if_stopping()
+            described = describe_key(self.context, key)
+            return described is not None and time.time() - described["CreationDate"].timestamp() < TAG_TIMEOUT
+
+        params = {"KeyId": key, "PendingWindowInDays": DELETION_DAYS}
+        self.context.retry(
+            partial(self.context.aws.call, "kms", "schedule_key_deletion", **params), is_too_new, TAG_TIMEOUT
+        )
 
     def _check_alias(self, key: str | None) -> None:
         """Raise BootstrapError if the alias refers to a usable key other than `key`, which is an ID or None.
@@ -145,8 +163,9 @@ class Key(Resource):
     def _create_key(self) -> str:
         tags = [{"TagKey": tag["Key"], "TagValue": tag["Value"]} for tag in self.context.new_tags(self.name)]
         what = f"Secrets of the swarm {self.context.cluster}"
-        answer = self.context.aws.call("kms", "create_key", Description=what, Tags=tags, **self._policy)
-        return str(answer["KeyMetadata"]["KeyId"])
+        find = partial(find_keys, self.context, self.name)
+        answer = self.context.aws.call("kms", "create_key", is_done=find, Description=what, Tags=tags, **self._policy)
+        return str(answer["KeyMetadata"]["KeyId"] if answer else self.context.wait_for(self.key, find)[0])
 
     @property
     def _policy(self) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 
 from bootstrap.agent.store import StaleWrite, StoreUnavailable
-from bootstrap.clouds import Answer, or_none
+from bootstrap.clouds import Answer, CloudError, Fault, or_none
 from bootstrap.clouds.aws import RERUN_HINT, Aws, AwsError
 from bootstrap.clouds.reads import Reads
 from bootstrap.errors import BootstrapError
@@ -86,8 +86,24 @@ class S3Bucket(BucketStores):
     def get(self, key: str) -> tuple[bytes, str] | None:
         """Return the object's content and ETag; None if it does not exist."""
         with _translate_errors(key):
-            answer = or_none(lambda: self.call("get_object", Key=key))
+            answer = or_none(lambda: self.read(key))
             return (answer["Body"], answer["ETag"]) if answer else None
+
+    def read(self, key: str) -> dict[str, Any]:
+        """Return S3's answer with the object. Raises AwsError.
+
+        For 15 minutes after versioning was enabled, S3 can deny that an object exists. A listed one is read again.
+        """
+
+        def find_fault(error: CloudError) -> Fault | None:
+            if not isinstance(error, AwsError) or error.reason != "NoSuchKey":
+                return None
+            if all(item["Key"] != key for item in self.list_all("list_objects_v2", "Contents", Prefix=key)):
+                return None
+            self.aws.reads.forget()
+            return Fault.NOT_READY
+
+        return self.aws.retries.run(f"reading {key}", lambda: self.call("get_object", Key=key), find_fault)
 
     def _write(self, key: str, body: bytes, match: str | None, *, absent: bool) -> str:
         """Write the object, and return its new ETag.
@@ -278,15 +294,16 @@ class S3Lock:
     def delete(self, tag: str) -> bool:
         """Delete the lock, and the cluster's own bucket if that is unused.
 
-        Returns False if the lock has changed or is gone.
+        Returns False if the lock has changed.
         """
         try:
             self.s3.call("delete_object", Key=lock_key(self.cluster), IfMatch=tag)
         except AwsError as error:
-            if error.reason in CONFLICT_CODES or error.gone:
+            if error.reason not in CONFLICT_CODES and not error.gone:
+                raise
+            if self.read() is not None:  # else an attempt whose answer was lost may have deleted it
                 return False
-            raise
-        self.s3.delete_old_versions(lock_key(self.cluster))
+        or_none(lambda: self.s3.delete_old_versions(lock_key(self.cluster)))
         if self.s3.owner:
             delete_if_unused(self.s3)
         return True

@@ -222,14 +222,15 @@ class GcsLock:
     def delete(self, tag: str) -> bool:
         """Delete the lock, and the cluster's own bucket if that is unused.
 
-        Returns False if the lock has changed or is gone.
+        Returns False if the lock has changed.
         """
         try:
             self.bucket.delete_version(lock_key(self.cluster), tag)
         except GcpError as error:
-            if error.status in {404, 412}:
+            if error.status == 412:
                 return False
-            raise
+            if not error.gone:  # else an attempt whose answer was lost may have deleted it
+                raise
         if self.bucket.own:
             delete_if_unused(self.bucket)
         return True
