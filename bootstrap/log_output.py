@@ -7,6 +7,7 @@ import logging
 import re
 import sys
 import time
+from collections.abc import Callable
 from typing import TextIO
 
 from bootstrap.agent.protocol.redaction import REDACTED
@@ -109,6 +110,24 @@ class JsonFormat(_Utc):
         return format_json(line, indent=None)
 
 
+class _Handler(logging.StreamHandler[TextIO]):
+    writer: Callable[[str], None] | None = None
+
+    def emit(self, record: logging.LogRecord) -> None:
+        writer = self.writer
+        if writer is None:
+            super().emit(record)
+        else:
+            writer(self.format(record))
+
+
+def redirect_log(writer: Callable[[str], None] | None) -> None:
+    """Pass each log line to `writer`, since a live display would overwrite it on stderr. None ends this."""
+    for handler in logging.getLogger().handlers:
+        if isinstance(handler, _Handler):
+            handler.writer = writer
+
+
 def set_up_logging(*, verbose: int = 0, quiet: bool = False, form: str = "text", stream: TextIO | None = None) -> None:
     """Write log lines to `stream` (default: stderr). A second call replaces the first.
 
@@ -116,7 +135,7 @@ def set_up_logging(*, verbose: int = 0, quiet: bool = False, form: str = "text",
     too. `form` is "text" or "json".
     """
     usual = logging.ERROR if quiet else logging.WARNING
-    handler = logging.StreamHandler(stream or sys.stderr)
+    handler = _Handler(stream or sys.stderr)
     handler.setFormatter(JsonFormat() if form == "json" else TextFormat())
     logging.basicConfig(handlers=[handler], level=logging.DEBUG if verbose > 1 else usual, force=True)
     logging.getLogger("bootstrap").setLevel(logging.DEBUG if verbose else usual)

@@ -81,6 +81,20 @@ def leave_lock(file: MemoryLock, monkeypatch: pytest.MonkeyPatch, machine: str |
         assert Lock(file, KILLED, FakeClock().now).take(lambda _: None)
 
 
+def test_a_renewal_that_waits_for_the_end_of_an_outage_keeps_the_lock(file: MemoryLock, monkeypatch) -> None:
+    clock = FakeClock()
+    lock = Lock(file, KILLED, clock.now)
+    assert lock.take(clock.sleep)
+    clock.sleep(50)
+    outages = [120, 0]
+    write = file.write
+    monkeypatch.setattr(file, "write", lambda *given: clock.sleep(outages.pop(0)) or write(*given))
+
+    lock.check()
+
+    assert outages == []
+
+
 def test_a_second_run_fails_and_names_the_holder(file: MemoryLock) -> None:
     """The error (exit code 4) names user, command, start time and the lock's ID."""
     with locked(file) as mine, pytest.raises(LockedError) as caught, locked(file):

@@ -18,6 +18,7 @@ from rich.text import Text
 from bootstrap.cli.run import Run
 from bootstrap.cli.show.lines import STOPPING, as_line, resource_name
 from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, NodeProgress, Shown
+from bootstrap.log_output import redirect_log
 from bootstrap.model.resource import Change
 
 STEPS = ("boot", "engine", "joining", "joined")
@@ -100,12 +101,14 @@ class Live:
     def __enter__(self) -> Self:
         self._screen = self._new_screen()
         self._run.writer = self._write
+        redirect_log(self._write)
         self._screen.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         self._screen.stop()
         self._run.writer = None
+        redirect_log(None)
         if error is not None:
             self.finish()
 

@@ -74,7 +74,7 @@ class Gcp:
         self.reads = Reads()
         self._missing: set[str] | None = None  # see `partial_lists`; None if lists must be complete
         self._sleep = sleep
-        self._retries = Retries("Google Cloud", sleep)
+        self.retries = Retries("Google Cloud", sleep)
         self._lock = threading.RLock()
         self._clients: dict[object, Any] = {}  # also the session and the credentials; copies of this object share them
 
@@ -269,7 +269,7 @@ class Gcp:
         `send` uses another ID each time: with the same one, Google would only return the failed operation.
         """
         with self.reads.changing():
-            return self._retries.run(
+            return self.retries.run(
                 f"the operation {where}", lambda: self._wait_for(send(), where), _fault_of_operation
             )
 
@@ -302,7 +302,7 @@ class Gcp:
             with translate_errors(where):
                 return send()
 
-        return self._retries.run(where, attempt)
+        return self.retries.run(where, attempt)
 
     def _client(self, client_class: Any) -> Any:
         with self._lock:

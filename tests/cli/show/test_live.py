@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import io
+import logging
 import re
 import threading
 
@@ -14,6 +15,7 @@ from bootstrap.cli.show.live import Live
 from bootstrap.cli.show.progress import Progress
 from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event, NodeProgress, Notice
 from bootstrap.errors import BootstrapError
+from bootstrap.log_output import set_up_logging
 from bootstrap.model.resource import Action, Change
 from tests.cli.show.things import Thing
 
@@ -36,6 +38,19 @@ def create_display() -> tuple[Live, Run, io.StringIO, list[float]]:
 
 
 CHANGE = Change(Action.CREATE, Thing("prod-web-1"))
+
+
+def test_a_warning_of_the_log_is_printed_above_the_display(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(logging.getLogger(), "handlers", [])
+    live, _, screen, _ = create_display()
+    set_up_logging(stream=(stderr := io.StringIO()))
+
+    with live:
+        logging.getLogger("bootstrap.clouds").warning("during")
+    logging.getLogger("bootstrap.clouds").warning("after")
+
+    assert "during" in screen.getvalue()
+    assert [line.split()[-1] for line in stderr.getvalue().splitlines()] == ["after"]
 
 
 def test_a_running_change_is_shown_with_its_time() -> None:

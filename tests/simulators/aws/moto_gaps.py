@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError
 
 from tests.simulators.aws.buckets import NEW
 from tests.simulators.aws.cloud import Cloud, Fault
+from tests.simulators.aws.roles import REMOVED_TWICE
 from tests.simulators.aws.sketch import HOOK, REGION, Sketch
 
 Proof = Callable[[Sketch, Cloud], None]
@@ -252,6 +253,15 @@ def _throttled(aws: Sketch, cloud: Cloud) -> None:
     cloud.faults.add(Fault("throttle", "autoscaling:Describe*", times=2))
     found = aws.groups.describe_auto_scaling_groups()
     assert found["ResponseMetadata"]["RetryAttempts"] == 2
+
+
+@gap(REMOVED_TWICE)
+def _removed_twice(_aws: Sketch, _: Cloud) -> None:
+    iam = boto3.client("iam", region_name=REGION)
+    iam.create_role(RoleName="unused", AssumeRolePolicyDocument="{}")
+    iam.create_instance_profile(InstanceProfileName="empty")
+    with refused("NoSuchEntity"):
+        iam.remove_role_from_instance_profile(InstanceProfileName="empty", RoleName="unused")
 
 
 @gap("new instances are listed at once")

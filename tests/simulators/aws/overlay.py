@@ -26,7 +26,19 @@ from moto.core.botocore_stubber import BotocoreStubber
 from moto.core.request import normalize_request
 
 from bootstrap.clouds.aws import Aws
-from tests.simulators.aws import balancers, commands, ec2, groups, lifecycle, logs, reserve, scaling, speed, volumes
+from tests.simulators.aws import (
+    balancers,
+    commands,
+    ec2,
+    groups,
+    lifecycle,
+    logs,
+    reserve,
+    roles,
+    scaling,
+    speed,
+    volumes,
+)
 from tests.simulators.aws.buckets import refuse_new_bucket
 from tests.simulators.aws.cloud import (
     FABRIC,
@@ -55,7 +67,7 @@ ONE_AT_A_TIME = threading.RLock()  # moto's compare-and-swap has two steps
 __all__ = ["Cloud", "Fault", "Faults", "Imagined", "install", "raised"]
 
 # Importing these modules registers their patches.
-PATCHED = (balancers, commands, ec2, groups, lifecycle, logs, reserve, scaling, volumes)
+PATCHED = (balancers, commands, ec2, groups, lifecycle, logs, reserve, roles, scaling, volumes)
 
 
 loader = cache(loaders.create_loader)  # cached, since loading a model takes half a second

@@ -15,7 +15,7 @@ from __future__ import annotations
 import json
 import re
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar, Self
@@ -110,19 +110,20 @@ class Key(Resource):
         self._check_alias(existing)
         key = existing or self._create_key()
         if existing:
-            self._set("put_key_policy", KeyId=key, PolicyName="default", **self._policy)
+            self._await_tags(key, partial(self._set, "put_key_policy", KeyId=key, PolicyName="default", **self._policy))
         self.context.retry(partial(self._set_alias, key), _is_alias_late, pause=POLL_INTERVAL)
         self._set("enable_key_rotation", KeyId=key)
 
     def delete(self) -> None:
         """Schedule the key's deletion, since KMS deletes no key at once, and free its alias for a later `up`."""
         for key in find_keys(self.context, self.name):
-            self._schedule_deletion(key)
+            params = {"KeyId": key, "PendingWindowInDays": DELETION_DAYS}
+            self._await_tags(key, partial(self.context.aws.call, "kms", "schedule_key_deletion", **params))
         if describe_key(self.context, self.alias) is not None:
             self.context.aws.call("kms", "delete_alias", AliasName=self.alias)
 
-    def _schedule_deletion(self, key: str) -> None:
-        """Retry a denial while the key is new: a policy may allow this only by the key's tags, which count late."""
+    def _await_tags(self, key: str, call: Callable[[], object]) -> None:
+        """Make the call, and retry a denial while the key is new: a policy may allow it only by the key's tags, which count late."""
 
         def is_too_new(error: AwsError) -> bool:
             if not error.lacks_permission:
@@ -131,10 +132,7 @@ class Key(Resource):
             described = describe_key(self.context, key)
             return described is not None and time.time() - described["CreationDate"].timestamp() < TAG_TIMEOUT
 
-        params = {"KeyId": key, "PendingWindowInDays": DELETION_DAYS}
-        self.context.retry(
-            partial(self.context.aws.call, "kms", "schedule_key_deletion", **params), is_too_new, TAG_TIMEOUT
-        )
+        self.context.retry(call, is_too_new, TAG_TIMEOUT)
 
     def _check_alias(self, key: str | None) -> None:
         """Raise BootstrapError if the alias refers to a usable key other than `key`, which is an ID or None.
