@@ -25,6 +25,7 @@ COMMAND_TIMEOUT = 900
 GCP = {"project": "demo-project", "region": "europe-west3"}
 # These calls return what exists, or replace it.
 REPEATABLE = {"CreateTags", "CreateOrUpdateTags", "CreateLoadBalancer", "CreateTargetGroup", "CreateListener"}
+OF_AWS = re.compile(r"parameters /aws/|keys \? (?!Description=Secrets of the swarm)")
 Choose = Callable[[str, str], str | None]  # (the call's name, its parameters) -> one of KINDS, or None for no fault
 
 
@@ -89,9 +90,10 @@ class OnAws(Example):
         region.cloud.faults.hitting = hitting
 
     def list_contents(self) -> set[str]:
+        """Without AWS's own key for EBS and its parameters for images, which appear when they are first used."""
         from tests.simulators.aws.account import standing
 
-        return set(standing(self.region.client))
+        return {line for line in standing(self.region.client) if not OF_AWS.match(line)}
 
     def list_duplicates(self) -> list[str]:
         """Also what was deleted again. Calls with the same client token count once."""
