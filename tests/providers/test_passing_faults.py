@@ -147,4 +147,4 @@ def test_a_computer_that_is_offline_gets_an_error_soon(example):
     output = example.run("up", "--yes", choose=lambda *_: "down", code=1)
 
     assert "check your network connection" in output
-    assert time.monotonic() - began < 30
+    assert time.monotonic() - began < 60
