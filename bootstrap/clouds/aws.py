@@ -127,13 +127,11 @@ class Aws:
         self._clients: dict[str, Any] = {}
         self._account = ""
 
-    def call(
-        self, service: str, operation: str, *, is_done: Callable[[], object] | None = None, **params: Any
-    ) -> dict[str, Any]:
+    def call(self, service: str, operation: str, *, is_done: Any = None, **params: Any) -> dict[str, Any]:
         """Return the answer of one operation, with the content of its `Body` as bytes. Raises AwsError.
 
-        A change that would create a second resource if it were repeated, and has no client token, needs `is_done`. It
-        looks for the effect of an attempt that has failed. The answer is {} if such an attempt has made the change.
+        A change that would create a second resource if it were repeated, and has no client token, needs `is_done`, a
+        function that looks for the effect of a failed attempt. The answer is {} if such an attempt has made the change.
         """
         if operation in COMMANDS and operation.startswith(READ_PREFIXES):
             return self._retry(service, operation, lambda: self._send(service, operation, params))

@@ -6,7 +6,6 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
 
 from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
@@ -146,7 +145,7 @@ def describe_images(aws: Aws, images: Collection[str]) -> dict[str, BootImage]:
     if not images:
         return {}
     described = dict.fromkeys(images, BootImage(None, is_withdrawn=True))
-    params: dict[str, Any] = {"Filters": [{"Name": "image-id", "Values": sorted(images)}], "IncludeDeprecated": True}
+    params = {"Filters": [{"Name": "image-id", "Values": sorted(images)}], "IncludeDeprecated": True}
     for raw in aws.call("ec2", "describe_images", **params)["Images"]:
         created = datetime.fromisoformat(raw["CreationDate"]) if raw.get("CreationDate") else None
         described[raw["ImageId"]] = BootImage(created, is_withdrawn=raw["State"] not in {"available", "pending"})
