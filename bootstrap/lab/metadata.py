@@ -1,11 +1,6 @@
-"""The metadata service of a local cluster's network (its LAN): what a host can read about itself and its cluster.
+"""The metadata service of a LAN. As in a cloud, it identifies a host by its source address.
 
-As in a cloud, it is at 169.254.169.254 and identifies a host by its source address. It consists of route tables
-("trees"); the tests add one for each simulated cloud. http.server is not used, because it imports ssl and email and so
-doubles the memory of each LAN's process.
-
-A `HostRecord` is the JSON file that describes one host. The `Roster` looks up the records and states of the cluster's
-present hosts.
+http.server is not used, because it imports ssl and email, and so doubles the memory of each LAN's process.
 """
 
 from __future__ import annotations
@@ -155,7 +150,8 @@ def _instances(host: HostRecord, roster: Roster) -> Response:
         return plain(403, "only managers may list the instances")
     instances = []
     for listed, state in roster.states():
-        instances.append({**_describe_host(listed), "state": state, "others": " ".join(roster.others(listed))})
+        others = " ".join(roster.others(listed))
+        instances.append({**_describe_host(listed), "state": state, "others": others, "created": listed.created})
     return document({"instances": instances})
 
 

@@ -30,12 +30,14 @@ def machine_state(**changed):
         "anonymous": {},
         "hidden_routes": [],
         "failed_hook": "",
+        "has_due_hooks": False,
         **changed,
     }
 
 
 def machine_report(**changed):
     return {
+        "booted": "",
         "engine_started": "",
         "tasks": {},
         "endings": {},

@@ -1,11 +1,4 @@
-"""The JSON requests that the command line sends on stdin to the agent, bootstrap's program on the nodes.
-
-verbs.py says which of the agent's commands (*verbs*) takes which request.
-
-The *control object* is the stored document that identifies the swarm, and its *generation* is the version that a write
-must name. A *release* is one deployed version of a stack. A *migration* is a service that runs once as a job, before
-the services that wait for it.
-"""
+"""The JSON requests that the command line sends to the agent on stdin. verbs.py says which verb takes which."""
 
 from __future__ import annotations
 
@@ -126,6 +119,7 @@ class Deployment(TypedDict):
     written: NotRequired[dict[str, list[str]]]  # by service: the volumes and folders that it mounts writable
     former: NotRequired[Mapping[str, list[str]]]  # by volume or folder: the services of any stack that lose it
     hostnames: NotRequired[dict[str, Hostname]]  # by service
+    named: NotRequired[list[str]]  # the services whose anonymous volumes get names, although the files are unchanged
     removed: NotRequired[list[str]]  # for a preview: the stacks that the same plan removes
     subpaths: NotRequired[list[str]]  # the services that have a mount with `volume.subpath`
     # The kind of each bind mount from a Compose project's folder, by path: FILES, EMPTY or DATA (model/translated.py).

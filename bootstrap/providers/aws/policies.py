@@ -22,7 +22,7 @@ from typing import Any
 
 from bootstrap.agent.aws.logs import group_name
 from bootstrap.agent.aws.stores import parameter_path
-from bootstrap.inventory.providers.aws import AwsSettings
+from bootstrap.inventory.providers.aws import IMAGE_PARAMETER, AwsSettings
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.model.naming import disk_group, pool_group
 from bootstrap.model.resource import FieldChange, name_changes
@@ -68,6 +68,7 @@ class Scope:
     settings: AwsSettings
     registries: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     scales: bool = False  # whether the leader changes the size of a pool
+    scheduled: tuple[str, ...] = ()  # the only pools that it resizes, if it does so only for their schedules
     repairs: bool = False  # whether the leader replaces workers that do not work
     reserves: bool = False  # whether a pool has machines in reserve
     disks: bool = False  # whether a pool has data disks
@@ -82,6 +83,7 @@ class Scope:
     security_groups: tuple[str, ...] = ()
     snapshots: tuple[str, ...] = ()
     references: tuple[str, ...] = ()  # parameters with secrets
+    image_parameters: tuple[str, ...] = ()  # the paths of those with the IDs of images
 
     @classmethod
     def of(cls, cluster: Cluster, account: str) -> Scope:
@@ -99,7 +101,8 @@ class Scope:
             account,
             settings,
             registries=cluster.registries,
-            scales=cluster.follows_tasks,
+            scales=cluster.resizes_pools,
+            scheduled=() if cluster.follows_tasks else tuple(pool.name for pool in cluster.pools if pool.schedule),
             repairs=cluster.repairs,
             reserves=any(reserve_of(pool) for pool in cluster.pools),
             disks=any(pool.data for pool in cluster.pools),
@@ -111,6 +114,7 @@ class Scope:
             target_groups=tuple(sorted(target_groups)),
             security_groups=tuple(sorted(security_groups)),
             snapshots=tuple(sorted(snapshots)),
+            image_parameters=_list_image_parameters(cluster),
             references=tuple(cluster.list_references("ssm")),
         )
 
@@ -143,7 +147,11 @@ class Scope:
     @property
     def pools(self) -> str:
         """The ARN pattern of the Auto Scaling groups of all worker pools."""
-        return self.arn("autoscaling", f"autoScalingGroup:*:autoScalingGroupName/{pool_group(self.cluster, '*')}")
+        return self.pool("*")
+
+    def pool(self, name: str) -> str:
+        """Return the ARN pattern of the Auto Scaling group of one pool."""
+        return self.arn("autoscaling", f"autoScalingGroup:*:autoScalingGroupName/{pool_group(self.cluster, name)}")
 
     def role(self, role: Role) -> str:
         """Return the ARN of the role that bootstrap creates for machines of this role."""
@@ -221,7 +229,8 @@ def manager_policy(scope: Scope) -> Document:
         *_assuming(scope, Role.MANAGER),
     ]
     if scope.scales:
-        statements.append(allow("Scale", list(_SCALING), scope.pools, tagged))  # not the groups of the managers
+        groups = [scope.pool(name) for name in scope.scheduled] or scope.pools
+        statements.append(allow("Scale", list(_SCALING), groups, tagged))  # not the groups of the managers
         statements.append(allow("Refusals", "autoscaling:DescribeScalingActivities", "*", in_region))
     if scope.repairs:
         statements.append(allow("Repair", _TERMINATE, _list_worker_groups(scope), tagged))
@@ -230,6 +239,11 @@ def manager_policy(scope: Scope) -> Document:
     if scope.watches_snapshots:
         statements += _watching_snapshots(scope, in_region)
     return document(*statements)
+
+
+def _list_image_parameters(cluster: Cluster) -> tuple[str, ...]:
+    images = {pool.image or "" for pool in cluster.groups}
+    return tuple(sorted(image.removeprefix(IMAGE_PARAMETER) for image in images if image.startswith(IMAGE_PARAMETER)))
 
 
 def _list_worker_groups(scope: Scope) -> list[str]:
