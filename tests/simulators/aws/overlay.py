@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -25,7 +26,19 @@ from moto.core.botocore_stubber import BotocoreStubber
 from moto.core.request import normalize_request
 
 from bootstrap.clouds.aws import Aws
-from tests.simulators.aws import balancers, commands, ec2, groups, lifecycle, logs, reserve, scaling, speed, volumes
+from tests.simulators.aws import (
+    balancers,
+    commands,
+    ec2,
+    groups,
+    lifecycle,
+    logs,
+    reserve,
+    roles,
+    scaling,
+    speed,
+    volumes,
+)
 from tests.simulators.aws.buckets import refuse_new_bucket
 from tests.simulators.aws.cloud import (
     FABRIC,
@@ -54,7 +67,7 @@ ONE_AT_A_TIME = threading.RLock()  # moto's compare-and-swap has two steps
 __all__ = ["Cloud", "Fault", "Faults", "Imagined", "install", "raised"]
 
 # Importing these modules registers their patches.
-PATCHED = (balancers, commands, ec2, groups, lifecycle, logs, reserve, scaling, volumes)
+PATCHED = (balancers, commands, ec2, groups, lifecycle, logs, reserve, roles, scaling, volumes)
 
 
 loader = cache(loaders.create_loader)  # cached, since loading a model takes half a second
@@ -83,10 +96,21 @@ def answer(original: Any, self: Any, request: Any) -> Any:
         if refused := refused or refuse_region(call) or refuse_fleet(call) or refuse_new_bucket(call):
             found = refused
         else:
-            call, found = _checked(cloud, call, normal, lambda: answer_plan(call) or original(self, request))
+            call, found = _checked(cloud, call, normal, lambda: _once(cloud, call, partial(original, self, request)))
         cloud.calls.append(replace(call, error=_code(found)))
     if "lost" in kinds:
         raise ConnectionClosedError(endpoint_url=request.url)
+    return found
+
+
+def _once(cloud: Cloud, call: Call, carry_out: Callable[[], Any]) -> Any:
+    """The answer. A repeated client token gets that of the first call; volumes.py has the rules for volumes."""
+    token = call.parameters.get("ClientToken")
+    if token is None or call.operation == "CreateVolume":
+        return answer_plan(call) or carry_out()
+    found = cloud.tokens.get(token) or carry_out()
+    if not _code(found):
+        cloud.tokens[token] = found
     return found
 
 
@@ -164,6 +188,8 @@ def install(cloud: Cloud | None = None) -> Iterator[Cloud]:
         found = stack.enter_context(raised(cloud or Cloud()))
         stack.enter_context(patch("botocore.session.create_loader", loader))
         stack.enter_context(patch("botocore.endpoint.time", SimpleNamespace(sleep=found.sleep)))
+        clock = SimpleNamespace(sleep=found.sleep, monotonic=time.monotonic)
+        stack.enter_context(patch("bootstrap.clouds.retries.time", clock))
         stack.enter_context(patch.object(Aws, "_create_client", shared_client))
         stack.enter_context(mock_aws())
         yield found
