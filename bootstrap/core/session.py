@@ -204,7 +204,7 @@ class Session:
             if isinstance(self.provider, HasGroups):
                 existing.update({host.key: host for host in self.provider.list_groupless()})
             plan = diff(self.cluster.name, [], existing.values())
-            return replace(plan, summary=summarize_down(self.cluster, self.provider))
+            return replace(plan, is_teardown=True, summary=summarize_down(self.cluster, self.provider))
 
     def disks(self) -> list[Disk]:
         """Return the data disks that `down` keeps and `down --purge` deletes."""

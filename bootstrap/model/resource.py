@@ -11,7 +11,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, fields
-from enum import StrEnum
+from enum import IntEnum, StrEnum, auto
 from typing import Any, ClassVar, Protocol, Self, runtime_checkable
 
 from bootstrap.agent.protocol.status import ProblemEntry
@@ -37,6 +37,16 @@ class Disruption(StrEnum):
     REPLACE = "replace"
 
 
+class Stage(IntEnum):
+    """What a resource is to `down`. Of the deletions that can start, those of an earlier stage start first."""
+
+    MACHINES = auto()  # a machine or a group on a cloud
+    BILLED = auto()  # it costs money by the hour, and can be deleted while machines or routes refer to it
+    ORDINARY = auto()
+    TEMPLATE = auto()  # what it refers to can be deleted even if it is left
+    CONTROL = auto()  # it has the UID by which the next run finds all that is left
+
+
 @dataclass(frozen=True)
 class Resource(ABC):
     """The desired or existing state of one thing, with methods to change it. If two are equal, nothing has to change.
@@ -50,6 +60,7 @@ class Resource(ABC):
     disruptive: ClassVar[Mapping[str, Disruption]] = {}  # the effect of a change, by field
     alone: ClassVar[bool] = False  # a failure only stops the resources that depend on this one
     comes_first: ClassVar[bool] = False  # all other changes of a plan wait for its change
+    stage: ClassVar[Stage] = Stage.ORDINARY
     affects_cost: ClassVar[bool] = False  # a plan that changes it shows the cluster's machines and their cost
     digests: ClassVar[frozenset[str]] = frozenset()  # fields with a hash, of which plans only show that it changed
     meanings: ClassVar[Mapping[str, str]] = {}  # what the change of a field means, if its name does not say it
@@ -258,6 +269,7 @@ class Plan:
     agents: tuple[Change, ...] = ()  # nodes that get the agent of this version
     migrations: tuple[PendingMigration, ...] = ()
     refusals: tuple[BootstrapError, ...] = ()  # why `up` does not apply it
+    is_teardown: bool = False  # it deletes the whole cluster, and continues after a failure
     added: Mapping[str, list[str]] = field(default_factory=dict, compare=False)  # see HasAdditions; by resource key
     summary: Summary | None = field(default=None, compare=False)  # only set in plans that a person reads
 

@@ -34,9 +34,10 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.finding import Finding, Outcome
 from bootstrap.model.resource import Resource
-from bootstrap.model.summary import Location
+from bootstrap.model.summary import Cost, Location
 from bootstrap.providers import control, fleet, namesakes, object_lock, object_store
 from bootstrap.providers.base import Denial, Instance, LockInfo, SshTarget
+from bootstrap.providers.remains import estimate_with_machines
 from bootstrap.providers.shortage import Shortage, describe_failures, is_unformed
 from bootstrap.remote import openssh
 from bootstrap.remote.connections import Connections
@@ -157,6 +158,10 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """Return the account and region in which this run looks for the cluster."""
 
     @abstractmethod
+    def estimate_cost(self, wanted: Sequence[Resource]) -> Cost:
+        """Return the monthly cost of the inventory's machines and these resources."""
+
+    @abstractmethod
     def update_template(self, pool: str) -> None:
         """Let the pool's groups create machines with the current image and boot script."""
 
@@ -207,6 +212,11 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         if uid := self.find_lost_uid():
             self.put_control_back(parse_control({"name": self.cluster.name, "uid": uid, "phase": DESTROYED}))
         control.retire(self._objects, self.cluster.name)
+
+    def estimate_remains(self, left: Sequence[Resource]) -> Cost:
+        return estimate_with_machines(
+            self.cluster, self.instances(), lambda cluster: replace(self, cluster=cluster).estimate_cost(left)
+        )
 
     def find_lost_uid(self) -> str | None:
         """Return the UID of the cluster's machines if their control object is missing, else None."""

@@ -45,7 +45,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Backup, Cluster, Pool
 from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.inventory_keys import InventoryKey, find_key
-from bootstrap.model.resource import FieldChange, Resource, name_changes
+from bootstrap.model.resource import FieldChange, Resource, Stage, name_changes
 from bootstrap.model.ssh_keys import SETTING, name_keys
 from bootstrap.model.summary import Location
 from bootstrap.model.units import spell_duration
@@ -76,6 +76,7 @@ class ControlResource(Resource):
     """What the inventory sets and the nodes must know: number of managers, each pool's labels and availability."""
 
     kind: ClassVar[str] = "control"
+    stage: ClassVar[Stage] = Stage.CONTROL
     title: ClassVar[str] = "the settings that the nodes read"
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         "managers_target": InventoryKey("managers.count"),

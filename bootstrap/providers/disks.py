@@ -132,6 +132,7 @@ class PurgedDisk(OnlyDeleted):
 
     cluster: str = field(compare=False, repr=False, kw_only=True)
     remove: Callable[[], None] = field(compare=False, repr=False, kw_only=True)
+    disk: Disk | None = field(default=None, compare=False, repr=False, kw_only=True)  # for its cost
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -152,7 +153,9 @@ class PurgedSnapshot(PurgedDisk):
 def purged_disks(cluster: str, provider: HasDataDisks) -> list[PurgedDisk]:
     """Return the disks for `Provider.existing` with `purge`. Their machines must be `after` them."""
     disks = provider.disks()
-    return [PurgedDisk(disk.id, cluster=cluster, remove=partial(provider.delete_disk, disk)) for disk in disks]
+    return [
+        PurgedDisk(disk.id, cluster=cluster, remove=partial(provider.delete_disk, disk), disk=disk) for disk in disks
+    ]
 
 
 def purged_snapshots(cluster: str, ids: Iterable[str], delete: Callable[[str], None]) -> list[PurgedSnapshot]:

@@ -26,7 +26,7 @@ from bootstrap.agent.protocol.names import FOREIGN
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster, Pool, spread
 from bootstrap.model.naming import disk_group, manager_group, pool_group, short_hash
-from bootstrap.model.resource import OnlyDeleted, Outdated
+from bootstrap.model.resource import OnlyDeleted, Outdated, Stage
 from bootstrap.providers.base import Denial, Instance
 from bootstrap.userdata import NodeTarget, accepted_hashes, template_hash
 
@@ -55,6 +55,7 @@ class GroupHost(OnlyDeleted):
     """A machine that a plan deletes. Its group creates machines, a plan never does."""
 
     kind: ClassVar[str] = "host"
+    stage: ClassVar[Stage] = Stage.MACHINES
     group_kind: ClassVar[str]  # the resource kind of its group
 
     pool: str

@@ -80,7 +80,9 @@ class Account:
             recover_control(self.session, console(), Mock())
 
     def down(self) -> None:
-        delete_cluster(self.session, console(), purge=False, confirm=Mock(), remove_context=Mock())
+        delete_cluster(
+            self.session, console(), purge=False, confirm=Mock(), remove_context=Mock(), report_remains=Mock()
+        )
 
     def delete_control(self) -> None:
         self.provider._bucket.delete(CONTROL)

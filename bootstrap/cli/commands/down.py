@@ -21,8 +21,8 @@ from bootstrap.cli.console import RunConsole
 from bootstrap.cli.docker_context import context_name
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.summary import count_doomed
-from bootstrap.core.phases.down import Deletion, delete_cluster
+from bootstrap.cli.show.summary import count_doomed, describe_total
+from bootstrap.core.phases.down import Deletion, Remains, delete_cluster
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
 from bootstrap.providers.disks import Disk
@@ -53,6 +53,7 @@ def command(run: Run, file: Path, confirm: str | None, purge: bool) -> None:
         purge=purge,
         confirm=partial(_confirm_deletion, run, cluster, confirm, purge=purge),
         remove_context=partial(_remove_context, run, cluster),
+        report_remains=partial(_report_remains, run, cluster),
     )
     _report_result(run, cluster, deletion, purge=purge)
 
@@ -73,6 +74,22 @@ def _report_result(run: Run, cluster: Cluster, deletion: Deletion, *, purge: boo
     if cluster.logs_in_cloud and not purge:
         text += f"\nthe logs of its services are kept until they expire; `bootstrap down {cluster.file} --purge` deletes them"
     run.emit(_describe_result(deletion, kept), f"{cluster.name}: {text}")
+
+
+def _report_remains(run: Run, cluster: Cluster, remains: Remains) -> None:
+    """Store the list of what is left, with the reasons and the cost. It is printed after the error."""
+    lines = []
+    for reason, resources in remains.resources.items():
+        names = ", ".join(f"{resource.kind} {resource.name}" for resource in resources)
+        lines.append(f"  {names} ({reason})")
+    if remains.cost and remains.cost.items:
+        lines.append(f"their estimated cost: {describe_total(remains.cost)}")
+    elif remains.cost:
+        lines.append("their estimated cost: nothing, apart from what the bucket stores")
+    elif cluster.outline.on_cloud:
+        lines.append("their cost is unknown, because the cloud has not listed the machines")
+    if remains.resources:
+        run.leftovers = "\n".join([f"these parts of {cluster.name} are left:", *lines])
 
 
 def _warn_of_data(run: Run, deletion: Deletion, *, purge: bool) -> None:

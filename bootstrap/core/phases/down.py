@@ -6,16 +6,24 @@ events. `reach` marks a point at which tests can interrupt the run, and otherwis
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import logging
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from bootstrap.apps.data.doomed import list_doomed_volumes
 from bootstrap.checkpoint import reach
+from bootstrap.core.events import ChangeFailed, ChangeSkipped, Event
 from bootstrap.core.phases.console import Console
+from bootstrap.core.phases.leftovers import LIST_TIMEOUT
 from bootstrap.core.session import Session
-from bootstrap.model.resource import Plan
+from bootstrap.errors import FailedTogether, InterruptedRun
+from bootstrap.model.resource import Plan, Resource
+from bootstrap.model.summary import Cost
 from bootstrap.providers.base import HasBucket
 from bootstrap.providers.disks import Disk
+from bootstrap.providers.remains import PricesRemains
+from bootstrap.remote.background import in_background
 
 
 class Deletion(NamedTuple):
@@ -26,6 +34,13 @@ class Deletion(NamedTuple):
     disks: Sequence[Disk]  # only `--purge` deletes them
 
 
+class Remains(NamedTuple):
+    """What an unfinished `down` has left. `cost` is None without a cloud, or if the cloud does not respond."""
+
+    resources: Mapping[str, Sequence[Resource]]  # by the reason why they are left
+    cost: Cost | None
+
+
 def delete_cluster(
     session: Session,
     console: Console,
@@ -33,11 +48,13 @@ def delete_cluster(
     purge: bool,
     confirm: Callable[[Deletion], None],
     remove_context: Callable[[], None],
+    report_remains: Callable[[Remains], None],
 ) -> Deletion:
     """Show the plan, ask for confirmation, delete the cluster, and return what was planned for deletion.
 
     With `purge`, the data disks are deleted too. `confirm` raises if the user declines. `remove_context` removes the
-    cluster's docker context, even if the plan is empty because nothing is left to delete.
+    cluster's docker context, even if the plan is empty because nothing is left to delete. If a deletion fails or is
+    interrupted, `report_remains` is called before the error is raised.
     """
     with session.locked("down", console.lock_timeout, unmigrated=True):
         plan = session.plan_down(purge=purge)
@@ -52,7 +69,12 @@ def delete_cluster(
             with console.progress as progress:
                 session.provider.retire()  # from here on no machine joins, and `up` refuses until `down` has finished
                 reach("down.retired")
-                progress.follow(session.apply(plan, parallel=console.parallel), finish=True)
+                left: dict[str, list[Resource]] = {}
+                try:
+                    progress.follow(_collect_left(session.apply(plan, parallel=console.parallel), left), finish=True)
+                except (FailedTogether, InterruptedRun):
+                    report_remains(Remains(left, _estimate_cost(session, left)))
+                    raise
             reach("down.applied")
         # On a cloud, fail if machines with the cluster's name remain, such as those of an earlier cluster of that name.
         if isinstance(session.provider, HasBucket):
@@ -60,3 +82,24 @@ def delete_cluster(
         remove_context()
         reach("down.forgotten")
     return deletion
+
+
+def _collect_left(events: Iterator[Event], left: dict[str, list[Resource]]) -> Iterator[Event]:
+    """Yield the events, and add each resource that is not deleted to `left`, by the reason."""
+    for event in events:
+        if isinstance(event, ChangeFailed):
+            left.setdefault(f"failed: {event.error.what}", []).append(event.change.resource)
+        elif isinstance(event, ChangeSkipped):
+            left.setdefault(f"skipped: {event.because}", []).append(event.change.resource)
+        yield event
+
+
+def _estimate_cost(session: Session, left: Mapping[str, Sequence[Resource]]) -> Cost | None:
+    if not isinstance(session.provider, PricesRemains):
+        return None
+    resources = [resource for group in left.values() for resource in group]
+    try:
+        return in_background(partial(session.provider.estimate_remains, resources), "remains").result(LIST_TIMEOUT)
+    except Exception:  # nothing may replace the error of the run
+        logging.getLogger(__name__).debug("the cluster's machines could not be listed", exc_info=True)
+        return None

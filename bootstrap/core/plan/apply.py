@@ -7,8 +7,8 @@ A plan has one `Change` for each resource, which is named by its `key`. `change.
 - `comes_first`: all other changes wait for its change.
 - `alone`: its failure only stops the steps that wait for it.
 
-`order` turns the changes into a graph of steps, and `apply` runs that graph in threads. `reach` names a point at which
-tests interrupt a run.
+`order` turns the changes into a graph of steps (for `down`, teardown.py does), and `apply` runs that graph in threads.
+`reach` names a point at which tests interrupt a run.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from typing import cast
 
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import ChangeDone, ChangeFailed, ChangeSkipped, ChangeStarted, Event
-from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun, translate_os_error
+from bootstrap.core.plan.teardown import order_teardown
+from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun, LockedError, translate_os_error
 from bootstrap.model.resource import Action, Change, Plan, Resource
 
 
@@ -87,6 +88,16 @@ def order(plan: Plan) -> Waits:
     return waits
 
 
+def _order_deletions(plan: Plan) -> tuple[Waits, Waits]:
+    """Return for each step of a teardown the steps that must have ended, and those that must have succeeded."""
+    ended: Waits = {}
+    gone: Waits = {}
+    for key, prerequisites in order_teardown([change.resource for change in plan.changes]).items():
+        ended[Step(key, Part.DELETE)] = {Step(other, Part.DELETE) for other in prerequisites.ended}
+        gone[Step(key, Part.DELETE)] = {Step(other, Part.DELETE) for other in prerequisites.gone}
+    return ended, gone
+
+
 def steps(change: Change) -> tuple[Step, ...]:
     """Return the steps of a change in their order."""
     key = change.resource.key
@@ -138,9 +149,9 @@ def apply(
 ) -> Generator[Event, None, None]:
     """Apply every change, up to `parallel` at a time, and yield an event when each starts and ends.
 
-    After a failure or an interruption nothing new starts, and running steps are completed. The only exception are
-    failures of resources that are `alone`. The remaining changes are then reported as skipped, and FailedTogether (with
-    every failure) or InterruptedRun is raised. The next run makes a new plan and so continues.
+    After a failure or an interruption nothing new starts, and running steps are completed. The exceptions are
+    failures in a teardown, and of resources that are `alone`. The remaining changes are then reported as skipped, and
+    FailedTogether (with every failure) or InterruptedRun is raised. The next run makes a new plan and so continues.
 
     `clock` returns seconds. `ended` is called after each step, before its event.
     """
@@ -188,18 +199,43 @@ class _Progress:
         self._began: dict[str, float] = {}  # when its first step started
         self._done: set[str] = set()  # all its steps have succeeded
         self._ready: list[Step] = []  # the steps that wait for nothing more, and have not started
-        self._order = TopologicalSorter(order(plan))
+        self._is_teardown = plan.is_teardown
+        self._causes: dict[Step, set[str]] = {}  # by failed or skipped step: the keys of the failures behind it
+        if plan.is_teardown:
+            waits, self._needs = _order_deletions(plan)
+        else:
+            waits = order(plan)
+            self._needs = waits
+        self._order = TopologicalSorter(waits)
         self._order.prepare()
 
     def next_step(self) -> Step | None:
         """Return the next step to start, or None if none may start now."""
         if self.interrupted or not self._may_continue():
             return None
-        self._ready = sorted([*self._ready, *self._order.get_ready()])
+        while ready := self._order.get_ready():
+            for step in ready:
+                self._queue_or_skip(step)
+        self._ready.sort()
+        if self._is_teardown:
+            self._ready.sort(key=lambda step: self._changes[step.key].resource.stage)
         return self._ready.pop(0) if self._ready else None
+
+    def _queue_or_skip(self, step: Step) -> None:
+        """Queue a step that waits for nothing more, or skip it if a step that it needs has not succeeded."""
+        causes: set[str] = set()
+        for needed in self._needs[step]:
+            causes.update(self._causes.get(needed, ()))
+        if causes:
+            self._causes[step] = causes
+            self._order.done(step)
+        else:
+            self._ready.append(step)
 
     def _may_continue(self) -> bool:
         """Return whether all failures so far concern only their own resource."""
+        if self._is_teardown:
+            return not any(isinstance(error, LockedError) for error in self._errors.values())
         return all(self._changes[key].resource.alone for key in self._errors)
 
     def do(self, step: Step) -> None:
@@ -231,20 +267,22 @@ class _Progress:
             self.interrupted = True
             del self._began[step.key]
             return
+        self._order.done(step)
         if error is not None:
             self._errors[step.key] = _as_bootstrap_error(error, step.key)
+            self._causes[step] = {step.key}
             yield ChangeFailed(change, self._errors[step.key])
             return
-        self._order.done(step)
         if step == steps(change)[-1]:
             self._done.add(step.key)
             yield ChangeDone(change, self._clock() - self._began[step.key])
 
     def skipped(self) -> Iterator[Event]:
         """Yield an event for each change that has neither succeeded nor failed."""
-        because = "interrupted" if self.interrupted else f"{', '.join(sorted(self._errors))} failed"
         for key, change in self._changes.items():
             if key not in self._done and key not in self._errors:
+                causes = self._causes.get(steps(change)[-1], self._errors)
+                because = "interrupted" if self.interrupted else f"{', '.join(sorted(causes))} failed"
                 half = "deleted but not created again yet: " if key in self._began else ""
                 yield ChangeSkipped(change, half + because)
 

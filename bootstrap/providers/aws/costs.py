@@ -17,6 +17,7 @@ from bootstrap.providers.aws.network.load_balancer import LoadBalancer
 from bootstrap.providers.aws.network.routes import NatGateway, VpcEndpoint
 from bootstrap.providers.aws.state.secrets import Key
 from bootstrap.providers.costs import Estimate
+from bootstrap.providers.disks import PurgedDisk
 
 
 def estimate_cost(cluster: Cluster, wanted: Sequence[Resource], data_type: str) -> Cost:
@@ -48,6 +49,8 @@ def _count_resource(estimate: Estimate, resource: Resource) -> None:
         estimate.count("public-address", len(resource.subnets))
     elif isinstance(resource, VpcEndpoint):  # the one for S3 has routes in place of subnets, and is free
         estimate.count("vpc-endpoint", len(resource.subnets))
+    elif isinstance(resource, PurgedDisk) and resource.disk:
+        estimate.count(resource.disk.type, resource.disk.size)
     elif isinstance(resource, Key):
         estimate.count("kms-key", 1)
     elif isinstance(resource, ScalingGroup) and resource.cpu:  # an alarm for each direction in which it scales

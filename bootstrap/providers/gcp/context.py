@@ -40,6 +40,7 @@ print(int(build_opener(ProxyHandler({})).open(request, timeout=30).read()))'"""
 API = "https://www.googleapis.com/compute/v1/"  # backend services accept no partial URLs
 LISTING_TIMEOUT = 120.0  # seconds until Google's services know a new resource
 RETRY_INTERVAL = 2.0
+_RESOURCE_PATH = re.compile(r"projects/[\w.:-]+/(?:global|regions|zones)/[\w/-]+")
 
 
 @dataclass(frozen=True)
@@ -105,8 +106,28 @@ class GcpContext:
                 raise name_taken(singular, str(resource["name"])) from error
 
     def delete(self, path: str, **more: Any) -> None:
-        """Delete a resource, if it exists. Retries as long as something that is being deleted still uses it."""
-        self.retry(lambda: or_none(lambda: self.gcp.change(path, "delete", **more)), lambda error: error.in_use)
+        """Delete a resource, if it exists. Retries while it is in use, unless its user is a foreign resource."""
+        self.retry(
+            lambda: or_none(lambda: self.gcp.change(path, "delete", **more)),
+            lambda error: error.in_use and not self._names_foreign_user(error),
+        )
+
+    def _names_foreign_user(self, error: GcpError) -> bool:
+        """Return whether the resource is used by one that exists and is not the cluster's.
+
+        Only Google's message has that user, as its last path. Without one that can be read, the result is False.
+        """
+        paths = _RESOURCE_PATH.findall(error.what)
+        if len(paths) < 2:
+            return False
+        # Google creates an instance group with the name of each managed group, but with a description of its own.
+        path = paths[-1].replace("/instanceGroups/", "/instanceGroupManagers/")
+        try:
+            user = self.gcp.get(path)
+        except GcpError:
+            return False
+        is_automatic = user.get("purpose") == "NAT_AUTO"  # an address of Cloud NAT, which Google releases by itself
+        return not self.owns(user) and not is_automatic
 
     def retry_unknown_account(self, call: Callable[[], Any]) -> Any:
         """Repeat `call` until Google knows the service accounts that it names, and return its result."""

@@ -10,6 +10,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.costs import Estimate
+from bootstrap.providers.disks import PurgedDisk
 from bootstrap.providers.gcp.context import settings_of
 from bootstrap.providers.gcp.machines.offers import DISK_TYPE, disk_of
 from bootstrap.providers.gcp.network.load_balancer import Address
@@ -30,6 +31,8 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
             _count_nat(estimate, cluster)
         elif isinstance(resource, Address):  # it is free while the load balancer uses it
             estimate.count("load-balancer", 1)
+        elif isinstance(resource, PurgedDisk) and resource.disk:
+            estimate.count(resource.disk.type, resource.disk.size)
         elif isinstance(resource, Secret):
             estimate.count("secret-version", VERSIONS_PER_SECRET)
     for pool in cluster.groups:

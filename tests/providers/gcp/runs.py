@@ -71,7 +71,7 @@ class Project:
             with provider.one_pass():
                 plan = diff(cluster.name, [], provider.existing(purge=purge))
             provider.retire()
-            list(apply(plan, parallel=parallel))
+            list(apply(replace(plan, is_teardown=True), parallel=parallel))
         return shown(plan)
 
     def content(self) -> dict[str, Any]:

@@ -37,7 +37,7 @@ from bootstrap.model.inventory_keys import (
     InventoryKey,
 )
 from bootstrap.model.naming import short_hash
-from bootstrap.model.resource import FieldChange, Resource
+from bootstrap.model.resource import FieldChange, Resource, Stage
 from bootstrap.providers.agent_files import BootFiles
 from bootstrap.providers.aws.context import (
     POOL,
@@ -89,6 +89,7 @@ class LaunchTemplate(Resource):
     """
 
     kind: ClassVar[str] = "launch-template"
+    stage: ClassVar[Stage] = Stage.TEMPLATE
     affects_cost: ClassVar[bool] = True
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {**TEMPLATE_KEYS, "tags": InventoryKey("{pool}.tags")}
     digests: ClassVar[frozenset[str]] = frozenset({"settings"})

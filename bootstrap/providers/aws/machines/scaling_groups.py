@@ -22,7 +22,7 @@ from bootstrap.model.inventory_keys import (
     GROUP_KEYS,
     InventoryKey,
 )
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.model.units import spell_duration
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import DISK, AwsContext
@@ -75,6 +75,7 @@ class ScalingGroup(Resource):
     """
 
     kind: ClassVar[str] = "auto-scaling-group"
+    stage: ClassVar[Stage] = Stage.MACHINES
     affects_cost: ClassVar[bool] = True
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         **GROUP_KEYS,

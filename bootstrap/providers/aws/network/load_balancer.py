@@ -15,7 +15,7 @@ from typing import Any, ClassVar
 from bootstrap.clouds.aws import AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.aws.context import (
     RETRY_INTERVAL,
     SLOW_TIMEOUT,
@@ -60,6 +60,7 @@ class LoadBalancer(BalancerAddress):
     """
 
     kind: ClassVar[str] = "load-balancer"
+    stage: ClassVar[Stage] = Stage.BILLED
     immutable: ClassVar[frozenset[str]] = frozenset({"failed"})
 
     subnets: tuple[str, ...]

@@ -17,10 +17,11 @@ from __future__ import annotations
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, ClassVar
 
 from bootstrap.errors import BootstrapError
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.aws.context import (
     ADDRESSES,
     DEAD_STATES,
@@ -41,6 +42,7 @@ from bootstrap.providers.aws.context import (
     names_by_id,
     resource_name,
 )
+from bootstrap.providers.aws.network.blockers import delete_unless_blocked, find_users
 from bootstrap.providers.aws.network.resource import Ec2Resource
 from bootstrap.providers.aws.network.vpc import own_vpc_id, subnet_name
 
@@ -84,9 +86,9 @@ class InternetGateway(Ec2Resource):
         for raw in self._found():
             gateway = raw["InternetGatewayId"]
             for vpc in raw["Attachments"]:
-                delete_when_unused(
-                    self.context, "detach_internet_gateway", InternetGatewayId=gateway, VpcId=vpc["VpcId"]
-                )
+                find = partial(find_users, self.context, "vpc-id", vpc["VpcId"], only_public=True)
+                params = {"InternetGatewayId": gateway, "VpcId": vpc["VpcId"]}
+                delete_unless_blocked(self.context, self.key, find, "detach_internet_gateway", **params)
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=gateway)
 
     def _found(self) -> list[dict[str, Any]]:
@@ -99,6 +101,7 @@ class NatGateway(Ec2Resource):
     """The internet access of one zone's private machines, with its elastic IP. `ready`: both exist and work."""
 
     kind: ClassVar[str] = "nat-gateway"
+    stage: ClassVar[Stage] = Stage.BILLED
     affects_cost: ClassVar[bool] = True
     ec2_type = NAT_GATEWAYS
 
@@ -203,7 +206,9 @@ class RouteTable(Ec2Resource):
                     delete_when_unused(
                         self.context, "disassociate_route_table", AssociationId=link["RouteTableAssociationId"]
                     )
-            delete_when_unused(self.context, "delete_route_table", RouteTableId=table["RouteTableId"])
+            foreign = [f"subnet {subnet}" for subnet in _subnets(table) if subnet not in cluster_subnets]
+            table_id = table["RouteTableId"]
+            delete_unless_blocked(self.context, self.key, foreign.copy, "delete_route_table", RouteTableId=table_id)
 
     def _set_default_route(self, table: Mapping[str, Any]) -> None:
         route = {"RouteTableId": table["RouteTableId"], "DestinationCidrBlock": ANYWHERE}
@@ -271,6 +276,7 @@ class VpcEndpoint(Ec2Resource):
     """The endpoint of one service: routes in `tables`, or an address in each of `subnets`, protected by `groups`."""
 
     kind: ClassVar[str] = "vpc-endpoint"
+    stage: ClassVar[Stage] = Stage.BILLED
     affects_cost: ClassVar[bool] = True
     ec2_type = ENDPOINTS
 

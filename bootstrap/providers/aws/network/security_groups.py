@@ -16,6 +16,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from ipaddress import ip_network
 from typing import Any, ClassVar, Self
 
@@ -38,6 +39,7 @@ from bootstrap.providers.aws.context import (
     names_by_id,
     settings_of,
 )
+from bootstrap.providers.aws.network.blockers import delete_unless_blocked, find_users
 from bootstrap.providers.aws.network.resource import Ec2Resource
 from bootstrap.providers.aws.network.vpc import find_vpcs, own_vpc_id
 from bootstrap.providers.entry import open_ports
@@ -143,7 +145,8 @@ class SecurityGroup(Ec2Resource):
                     remove_rule(self.context, rule)
             self._refuse_references(group, names)
             with awaiting(f"{self._name_users(group)} to stop using the security group {self.name}"):
-                delete_when_unused(self.context, "delete_security_group", GroupId=group)
+                find = partial(find_users, self.context, "group-id", group)
+                delete_unless_blocked(self.context, self.key, find, "delete_security_group", GroupId=group)
 
     def _name_users(self, group: str) -> str:
         """Return the machines and other network interfaces that use the group with this ID."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from ipaddress import ip_network
 from typing import Any, ClassVar, Self
 
@@ -20,7 +21,7 @@ from bootstrap.providers.aws.context import (
     find_resources,
     resource_name,
 )
-from bootstrap.providers.aws.network import guardduty
+from bootstrap.providers.aws.network import blockers, guardduty
 from bootstrap.providers.aws.network.resource import Ec2Resource
 
 _DNS = {"enableDnsSupport": "EnableDnsSupport", "enableDnsHostnames": "EnableDnsHostnames"}  # AWS requires this order
@@ -59,7 +60,8 @@ class Vpc(Ec2Resource):
     def delete(self) -> None:
         for vpc in self._found():
             guardduty.leave_vpc(self.context, vpc["VpcId"])
-            delete_when_unused(self.context, "delete_vpc", VpcId=vpc["VpcId"])
+            find = partial(blockers.find_contents, self.context, vpc["VpcId"])
+            blockers.delete_unless_blocked(self.context, self.key, find, "delete_vpc", VpcId=vpc["VpcId"])
 
     def _found(self) -> list[dict[str, Any]]:
         return find_vpcs(self.context)
@@ -128,7 +130,8 @@ class Subnet(Ec2Resource):
         """Delete it after its last machine is gone."""
         for subnet in self._found():
             guardduty.leave_subnet(self.context, subnet["VpcId"], subnet["SubnetId"])
-            delete_when_unused(self.context, "delete_subnet", SubnetId=subnet["SubnetId"])
+            find = partial(blockers.find_users, self.context, "subnet-id", subnet["SubnetId"])
+            blockers.delete_unless_blocked(self.context, self.key, find, "delete_subnet", SubnetId=subnet["SubnetId"])
 
 
 def subnet_name(cluster: str, zone: str, *, public: bool) -> str:

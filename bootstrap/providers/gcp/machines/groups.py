@@ -34,7 +34,7 @@ from bootstrap.model.inventory_keys import (
     InventoryKey,
 )
 from bootstrap.model.naming import fit
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.model.units import spell_duration
 from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.gcp.context import GcpContext
@@ -76,6 +76,7 @@ class InstanceGroup(Resource):
     """
 
     kind: ClassVar[str] = "instance-group"
+    stage: ClassVar[Stage] = Stage.MACHINES
     affects_cost: ClassVar[bool] = True
     immutable: ClassVar[frozenset[str]] = frozenset({"zones"})  # see `zones_by_pool`
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {

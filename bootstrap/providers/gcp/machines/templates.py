@@ -31,7 +31,7 @@ from bootstrap.model.inventory_keys import (
     InventoryKey,
 )
 from bootstrap.model.naming import fit, short_hash
-from bootstrap.model.resource import FieldChange, Resource
+from bootstrap.model.resource import FieldChange, Resource, Stage
 from bootstrap.providers.agent_files import BootFiles
 from bootstrap.providers.fleet import (
     describe_for_new_machines,
@@ -81,6 +81,7 @@ class InstanceTemplate(Resource):
     """
 
     kind: ClassVar[str] = "instance-template"
+    stage: ClassVar[Stage] = Stage.TEMPLATE
     affects_cost: ClassVar[bool] = True
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         **TEMPLATE_KEYS,

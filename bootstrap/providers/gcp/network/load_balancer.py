@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Self
 from bootstrap.agent.protocol.https import HEALTH_PATH
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.https import ENTRY_PORTS, HEALTH_PORT
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.cloud import list_in_parallel
 from bootstrap.providers.entry import (
     CHECK_INTERVAL,
@@ -97,6 +97,7 @@ class Address(_Part, BalancerAddress):
     """The reserved address to which DNS points."""
 
     kind: ClassVar[str] = "address"
+    stage: ClassVar[Stage] = Stage.BILLED
     collection = "addresses"
 
     @staticmethod
@@ -169,6 +170,7 @@ class ForwardingRule(_Part):
     """Sends the packets for these ports of the address to the backend service, unchanged."""
 
     kind: ClassVar[str] = "forwarding-rule"
+    stage: ClassVar[Stage] = Stage.BILLED
     immutable: ClassVar[frozenset[str]] = frozenset({"protocol", "ports"})
     collection = "forwardingRules"
 

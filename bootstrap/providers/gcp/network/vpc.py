@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.gcp.context import GcpContext, settings_of
 
 NAT = {
@@ -85,6 +85,7 @@ class Router(Resource):
     """A Cloud Router, which exists only for Cloud NAT. It carries no traffic itself."""
 
     kind: ClassVar[str] = "router"
+    stage: ClassVar[Stage] = Stage.BILLED
 
     nat: bool = True
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
