@@ -1,8 +1,8 @@
 """Versions of Docker Engine: the default for new clusters, known bugs and incompatible versions.
 
 Sources: Docker's release notes (docs.docker.com/engine/release-notes) and the source of moby at these tags. One more fact
-is not a matter of versions: swarm mode refuses the nftables backend (docs.docker.com/engine/network/firewall-nftables),
-so `validate` and `doctor` report `firewall-backend: nftables`.
+is not a matter of versions: the nftables backend, an experiment for swarms since 29.10, has no chain DOCKER-USER, in which
+nodes hide a cloud's metadata server. So `validate` and `doctor` report `firewall-backend: nftables`.
 """
 
 from __future__ import annotations
@@ -19,6 +19,10 @@ from bootstrap.agent.protocol.control import Control
 NEWEST_ENGINE = "29.10.1"
 
 Version = tuple[int, ...]
+
+# The containerd.io for the engines up to a version: CONTAINERD_VERSION in moby's Dockerfile at that tag. Add a row with
+# each new NEWEST_ENGINE, and change none, so that a cluster keeps its pair.
+_CONTAINERD: tuple[tuple[Version, str], ...] = (((29, 10, 1), "2.4.2"),)
 
 # The first version with a bug, the version with the fix, and the bug; the most serious one first. Versions before 29 are
 # only named if the advisory or the source shows that they have it.
@@ -54,6 +58,11 @@ def engine_of(control: Control | None) -> str:
     A cluster keeps the version that it was created with, so that an upgrade of bootstrap does not change machines.
     """
     return NEWEST_ENGINE if control is None else control["engine"]
+
+
+def containerd_for(engine: str) -> str:
+    """Return the version of containerd.io to install with this docker-ce; "" for an engine newer than this release."""
+    return next((containerd for last, containerd in _CONTAINERD if parsed(engine) <= last), "")
 
 
 def parsed(version: str) -> Version:

@@ -15,6 +15,7 @@ from functools import cache
 from typing import Any
 
 from bootstrap.model.cluster import Cluster, OperatingSystem, Pool, Role
+from bootstrap.model.engines import containerd_for
 from bootstrap.userdata.agent_zip import agent_zipapp, fetching_program
 from bootstrap.userdata.hashes import machine_hash
 from bootstrap.userdata.inputs import Download, NodeTarget, as_json, collect_settings, engine_settings, system_settings
@@ -89,7 +90,12 @@ def _settings_context(settings: Mapping[str, Any]) -> dict[str, Any]:
 def _engine_context(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return the templates' variables for the result of `engine_settings`."""
     docker = settings["docker"]
-    return {"source": docker["packages"], "version": docker["version"], "pinned": settings["pinned"]}
+    return {
+        "source": docker["packages"],
+        "version": docker["version"],
+        "pinned": settings["pinned"],
+        "containerd": containerd_for(docker["version"] or ""),  # in no hash, so that it makes no machine outdated
+    }
 
 
 @cache  # all hosts of a cluster have the same agent

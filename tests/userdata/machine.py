@@ -70,6 +70,7 @@ class Machine:
             (self.bin / name).symlink_to(str(shutil.which(name)))
         self.says(engine=f"Docker version {engine or '29.1.3'}, build deadbee\n", madison=MADISON, versionlock="")
         self.says(rpms="29.1.2\n29.1.3\n29.10.1\n", **({"dnf5": ""} if system == FEDORA else {}))
+        self.says(containerds="2.1.5\n", containerd="2.1.5")  # in the repository, and if it is installed
         self.key(DEB_KEY if "debian" in system else RPM_KEY)
         if running:
             (path / "active/docker.service").touch()

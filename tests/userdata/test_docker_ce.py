@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap.model.cluster import Pool
+from bootstrap.model.engines import NEWEST_ENGINE, containerd_for
 from tests.userdata.cases import pool, script
 from tests.userdata.machine import DEB_KEY, DEBIAN, FEDORA, ROCKY, RPM_KEY, UBUNTU, Machine
 
@@ -347,3 +348,19 @@ def test_an_installation_that_a_power_failure_interrupted_is_completed(machine: 
     assert machine.run(SCRIPT).returncode == 0
     install = next(number for number, call in enumerate(machine.calls) if "docker-ce=" in call)
     assert machine.calls.index("dpkg --force-confold --configure -a") < install
+
+
+@pytest.mark.parametrize(("system", "package"), [(DEBIAN, "=2.4.2-1~debian.13~trixie"), (ROCKY, "-2.4.2")])
+def test_containerd_is_that_of_the_engine_although_the_repository_has_a_newer_one(tmp_path: Path, system, package):
+    machine = Machine(tmp_path, system, engine=None)
+    machine.says(containerds="2.4.20\n2.4.3\n2.4.2\n2.1.5\n")
+
+    done = machine.run(SCRIPT)
+
+    assert done.returncode == 0, done.stderr
+    assert machine.installations[-1].endswith(f" containerd.io{package}")
+
+
+def test_the_newest_engine_has_its_containerd_and_an_unknown_one_the_newest():
+    assert containerd_for(NEWEST_ENGINE)
+    assert not containerd_for("99.0.0")

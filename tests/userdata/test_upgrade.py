@@ -199,3 +199,14 @@ def test_systemd_starts_the_engine_if_the_installation_is_killed(tmp_path: Path)
     done = machine.start(str(shutil.which("sh")), "-c", push, "sh", "install", stdin=script)
 
     assert (done.returncode, (machine.path / "active/docker.service").exists()) == (128 + 9, True)
+
+
+@pytest.mark.parametrize(("installed", "added"), [("2.1.5", ["containerd.io-2.4.2"]), ("2.10.0", [])])
+def test_an_upgrade_installs_the_engine_s_containerd_but_keeps_a_newer_one(tmp_path: Path, installed, added) -> None:
+    machine = running(tmp_path, ROCKY, "docker-ce", "docker-ce-cli", "containerd.io")
+    machine.says(containerds="2.4.2\n2.10.0\n2.10.1\n", containerd=installed)
+
+    step(machine, "docker-ce", "fetch")
+
+    chosen = machine.file("/run/bootstrap/engine-packages").read_text().split()
+    assert [word for word in chosen if word.startswith("containerd")] == added

@@ -46,6 +46,8 @@ LOGS = "logs"
 FOR_THE_AGENT = (LOGS, "cleanup")  # settings of the inventory that the engine does not get
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NOBODY = 65534
+_INSECURE = "insecure-registries"
+_LOOPBACK = ("127.0.0.0/8", "::1/128")
 START_TIMEOUT = 40.0  # seconds that a test engine gets to start
 # Settings that a test engine cannot use: they need the host's interfaces, plugins or services.
 OF_THE_HOST = (
@@ -332,6 +334,9 @@ def _without_log_limits(config: dict[str, Any]) -> dict[str, Any]:
 def merge_settings(of_host: dict[str, Any], settings: dict[str, Any]) -> dict[str, Any]:
     """Return the host's own settings, overridden by the inventory's, without live-restore, which swarm mode refuses."""
     both = {**of_host, **{key: value for key, value in settings.items() if key not in FOR_THE_AGENT}}
+    # From 29.10 on, a list replaces the engine's default for loopback, to which earlier engines add it.
+    if (insecure := settings.get(_INSECURE)) and isinstance(insecure, list):
+        both[_INSECURE] = [*insecure, *(cidr for cidr in _LOOPBACK if cidr not in insecure)]
     # Set to false and not removed, because a reload of the engine ignores missing keys.
     return {**both, "live-restore": False} if both.get("live-restore") else both
 

@@ -20,8 +20,8 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.engine import routes
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.errors import log
-from bootstrap.agent.files import read_file
-from bootstrap.agent.protocol.address_pools import LAST_POOLS, AddressPool, parse_pools
+from bootstrap.agent.files import read_file, read_json
+from bootstrap.agent.protocol.address_pools import LAST_POOLS, POOLS_KEY, AddressPool, parse_pools
 from bootstrap.agent.protocol.names import GATEWAY_BRIDGE
 from bootstrap.agent.protocol.polling import polls
 
@@ -88,7 +88,7 @@ def _choose_subnet(context: Context) -> IPv4Network | None:
     ignored_by_engine = clients + [route.target for route in host_routes if not route.is_direct]
     if not ignored_by_engine:
         return None
-    pools = parse_pools(context.engine.info().get("DefaultAddressPools"))
+    pools = _read_pools(context)
     # LAST_POOLS are the engine's pools in 192.168.0.0/16. They are avoided, because a bridge there could cut the host
     # off from machines that it reaches by its default route.
     preferred = _parse_ranges(pool for pool in pools if pool not in LAST_POOLS) or _parse_ranges(pools)
@@ -102,6 +102,13 @@ def _choose_subnet(context: Context) -> IPv4Network | None:
         # These pools are used up or a wide route covers them. Any subnet is better than that of a client.
         return _find_free(_parse_ranges(pools), taken + clients)
     return subnet
+
+
+def _read_pools(context: Context) -> list[AddressPool]:
+    """Return the engine's address pools. After a reload, engines from 29.0 to 29.8.1 list custom ones without a range."""
+    pools = parse_pools(context.engine.info().get("DefaultAddressPools"))
+    configured = read_json(context.paths.daemon).get(POOLS_KEY)
+    return parse_pools(configured) if configured and not pools else pools
 
 
 def _find_free(pools: list[tuple[IPv4Network, int]], taken: list[IPv4Network]) -> IPv4Network | None:

@@ -105,7 +105,8 @@ class NetworkWatch:
         forward = service.list_rules(program, "filter", "FORWARD")
         if nat is None or forward is None:
             return False
-        # After a reload of firewalld, engines before 29 restore all rules except those of the routing mesh.
+        # After a reload of firewalld, engines before 29 restore all rules except those of the routing mesh. From 29.8
+        # on, the mesh has no chain of its own: its ports are rules of the bridge, which are lost and restored with it.
         engine_pid = self._read("/run/docker.pid")
         has_mesh = "-j DOCKER-INGRESS" in nat
         if has_mesh:

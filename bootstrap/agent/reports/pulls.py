@@ -1,7 +1,8 @@
 """Why this node's engine could not pull images.
 
-Only the engine's log has the reason. After a failed pull, the engine continues with the image that it may already
-have. The task then ends with a second error, which says only that there is no such image.
+After a failed pull, the engine continues with the image that it may already have. If it has none, the task ends with a
+second error. Before engine 29.7, that says only that there is no such image. Since then it repeats the pull's error,
+which need not name the image. In both cases, only the engine's log shows that a pull has failed, and why.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ _MAX_LINES = 1000  # of each read
 _TTL = 3600.0  # seconds for which a reason is reported
 _MAX_SERVICES = 30
 _MAX_CHARS = 300
+_PULL_FAILED = "pulling image failed"  # the log has no code for it
 _FIELD = re.compile(r'([\w.]+)=(?:"((?:[^"\\]|\\.)*)"|(\S*))')
 
 
@@ -52,11 +54,12 @@ class PullWatch:
 
 
 def find_first_errors(lines: list[str]) -> dict[str, str]:
-    """Return by service ID the first error of a task that has logged a different error afterwards.
+    """Return by service ID the first error of a task that has logged a different error afterwards, or its pull's again.
 
     That is the pattern of a failed pull. If several tasks of a service have it, the last one in the log wins.
     """
     first: dict[str, str] = {}  # the first error, by task ID
+    without_pull = set()  # the IDs of tasks whose pull has failed
     reasons = {}
     for line in lines:
         if "task.id" not in line:
@@ -68,9 +71,16 @@ def find_first_errors(lines: list[str]) -> dict[str, str]:
         if fields.get("level") != "error" or not (task and service and error):
             continue
         first.setdefault(task, error)
-        if error != first[task]:
-            reasons[service] = redact_line(first[task])[:_MAX_CHARS]
+        if fields.get("msg") == _PULL_FAILED:
+            without_pull.add(task)
+        elif error != first[task] or task in without_pull:
+            reasons[service] = shorten_error(first[task])
     return reasons
+
+
+def shorten_error(error: str) -> str:
+    """Return an error as a node reports it: one line without secrets, of limited length."""
+    return redact_line(" ".join(error.split()))[:_MAX_CHARS]
 
 
 def _parse(line: str) -> dict[str, str]:

@@ -17,6 +17,7 @@ from bootstrap.agent.protocol.redaction import REDACTED
 from bootstrap.agent.protocol.report import Cause
 from bootstrap.agent.reports.checks import MAX_DETAIL
 from bootstrap.agent.reports.inbox import INBOX
+from bootstrap.agent.reports.pulls import shorten_error
 from bootstrap.agent.swarm import addresses
 from bootstrap.agent.swarm.services import Service
 from bootstrap.agent.swarm.tasks import Task, read_secrets
@@ -72,8 +73,11 @@ def _hide_secrets(engine: Engine, task: Task, reported: str) -> str:
 
 
 def blames_image(task: Task) -> bool:
-    """Return whether the error of the task names its image."""
-    return task.template.image.partition("@")[0] in task.error
+    """Return whether the error of the task names its image, or is the error of a pull that its node has reported."""
+    if task.template.image.partition("@")[0] in task.error:
+        return True
+    report = INBOX.get(task.node_id)
+    return report is not None and report["pulls"].get(task.service_id) == shorten_error(task.error)
 
 
 def failed_by_itself(task: Task) -> bool:

@@ -110,7 +110,7 @@ REFUSED_PREFIXES = ("cluster-", "tls")
 REFUSED_VALUES: Mapping[str, tuple[Any, str]] = {
     "iptables": (False, "published ports and overlay networks need it"),
     "ip-forward": (False, "published ports need it"),
-    "firewall-backend": ("nftables", "swarm mode does not support it"),
+    "firewall-backend": ("nftables", "it lacks the chain DOCKER-USER, which bootstrap needs"),
 }
 
 # Flags of dockerd whose names differ from those in daemon.json. There, the engine ignores them without an error.

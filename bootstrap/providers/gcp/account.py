@@ -40,6 +40,9 @@ MANAGED_POLICIES = {  # their successors, which only the Organization Policy API
     "compute.managed.disableGuestAttributesAccess": FATAL_POLICIES["compute.disableGuestAttributesAccess"],
 }
 TRUSTED_IMAGES = "constraints/compute.trustedImageProjects"
+MANAGED_TRUSTED_IMAGES = "compute.managed.trustedImageProjects"
+PUBLIC_ADDRESSES = "compute.vmExternalIpAccess"  # a list of the machines that may have one
+MANAGED_PUBLIC_ADDRESSES = "compute.managed.vmExternalIpAccess"
 TUNNEL_PERMISSION = "iap.tunnelInstances.accessViaIAP"
 _PROJECT_ID = re.compile(r"projects/[a-z][^:]*")
 _REGION = re.compile(r"[a-z]+-[a-z]+\d+")
@@ -52,7 +55,8 @@ def check_account(cluster: Cluster, gcp: Gcp, check_quota: Check, check_network_
     yield from _if_answered(partial(_check_locations, cluster, gcp))
     for constraint in FATAL_POLICIES:
         yield from _if_answered(partial(_check_policy, gcp, constraint))
-    yield from _if_answered(partial(_check_managed_policies, gcp))
+    yield from _if_answered(partial(_check_managed_policies, cluster, gcp))
+    yield from _if_answered(partial(_check_public_addresses, cluster, gcp))
     yield from _if_answered(partial(_check_trusted_images, cluster, gcp))
     yield from _if_answered(partial(_check_subnetwork, cluster, gcp))
     zones = _if_answered(partial(check_offers, cluster, gcp))
@@ -155,8 +159,8 @@ def _check_policy(gcp: Gcp, constraint: str) -> Iterator[Finding]:
         yield fail("policy", what, fix, code="gcp_policy")
 
 
-def _check_managed_policies(gcp: Gcp) -> Iterator[Finding]:
-    """Yield a failure for each of the MANAGED_POLICIES that is enforced.
+def _check_managed_policies(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
+    """Yield a failure for each enforced managed policy that the cluster would violate.
 
     A project outside an organisation has no policies. Inside one, the policy API is disabled until a person enables it,
     which causes a warning.
@@ -164,11 +168,11 @@ def _check_managed_policies(gcp: Gcp) -> Iterator[Finding]:
     if not gcp.rest("cloudresourcemanager", "GET", f"v1/projects/{gcp.project}").data.get("parent"):
         return
     try:
-        enforced = [constraint for constraint in MANAGED_POLICIES if _is_enforced(gcp, constraint)]
+        enforced = [constraint for constraint in MANAGED_POLICIES if _find_enforced_rule(gcp, constraint)]
     except GcpError as error:
         if error.code != "gcp_disabled":
             raise
-        what = f"cannot check the organisation policies {' and '.join(MANAGED_POLICIES)}, since their API is disabled"
+        what = "cannot check the organisation policies compute.managed.*, since their API is disabled"
         yield warn("policy", what, f"run `gcloud services enable orgpolicy.googleapis.com --project {gcp.project}`")
         return
     for constraint in enforced:
@@ -176,31 +180,65 @@ def _check_managed_policies(gcp: Gcp) -> Iterator[Finding]:
         command = f"gcloud org-policies reset {constraint} --project {gcp.project}"
         fix = f"ask your organisation's administrators to run `{command}`, or use another project"
         yield fail("policy", what, fix, code="gcp_policy")
+    yield from _if_answered(partial(_check_managed_addresses, cluster, gcp))
+    yield from _if_answered(partial(_check_managed_images, cluster, gcp))
 
 
-def _is_enforced(gcp: Gcp, constraint: str) -> bool:
-    """Return whether the project enforces the constraint.
+def _check_managed_addresses(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
+    if any(pool.public for pool in cluster.groups) and _find_enforced_rule(gcp, MANAGED_PUBLIC_ADDRESSES):
+        yield _refuse_public_pools(cluster, MANAGED_PUBLIC_ADDRESSES)
+
+
+def _check_managed_images(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
+    lists = _find_enforced_rule(gcp, MANAGED_TRUSTED_IMAGES).get("parameters") or {}
+    return _refuse_untrusted(cluster, gcp, f"constraints/{MANAGED_TRUSTED_IMAGES}", lists)
+
+
+def _check_public_addresses(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
+    """Yield a failure if a pool is public, and only listed machines may be. A group's machines have random names."""
+    if not any(pool.public for pool in cluster.groups):
+        return
+    policy = _read_policy(gcp, f"constraints/{PUBLIC_ADDRESSES}").get("listPolicy") or {}
+    allowed = _list_values(policy, "allowedValues")
+    is_limited = bool(allowed) and all("/instances/" in value for value in allowed)
+    if is_limited or policy.get("allValues") == "DENY":
+        yield _refuse_public_pools(cluster, PUBLIC_ADDRESSES)
+
+
+def _refuse_public_pools(cluster: Cluster, constraint: str) -> Finding:
+    pools = ", ".join(f"'{pool.name}'" for pool in cluster.groups if pool.public)
+    what = f"the organisation policy constraints/{constraint} forbids public addresses on machines"
+    fix = f"remove `public: true` for {pools}, or ask your organisation's administrators to exempt the project"
+    return fail("policy", what, fix, code="gcp_policy")
+
+
+def _find_enforced_rule(gcp: Gcp, constraint: str) -> dict[str, Any]:
+    """Return the rule with which the project enforces a managed constraint, or {}.
 
     Google has evaluated the conditions of an effective policy.
     """
     policy = gcp.rest("orgpolicy", "GET", f"v2/projects/{gcp.project}/policies/{constraint}:getEffectivePolicy").data
-    return any(rule.get("enforce") for rule in (policy.get("spec") or {}).get("rules") or ())
+    return next((rule for rule in (policy.get("spec") or {}).get("rules") or () if rule.get("enforce")), {})
 
 
 def _check_trusted_images(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
+    return _refuse_untrusted(cluster, gcp, TRUSTED_IMAGES, _read_policy(gcp, TRUSTED_IMAGES).get("listPolicy") or {})
+
+
+def _refuse_untrusted(cluster: Cluster, gcp: Gcp, constraint: str, policy: Mapping[str, Any]) -> Iterator[Finding]:
     """Yield a failure for each project of an image that the organisation does not trust.
 
     The project's own images are always trusted. An allowed value that is no project ID, such as `under:…`, may cover
     any project, so such a list causes no failure.
     """
-    policy = _read_policy(gcp, TRUSTED_IMAGES).get("listPolicy") or {}
     allowed = _list_values(policy, "allowedValues")
     denied = _list_values(policy, "deniedValues")
     is_complete = bool(allowed) and all(_PROJECT_ID.fullmatch(value) for value in allowed)
     owners = {f"projects/{offers.image_project(pool)}" for pool in cluster.groups} - {f"projects/{gcp.project}"}
     for owner in sorted(owners):
         if (is_complete and owner not in allowed) or owner in denied or policy.get("allValues") == "DENY":
-            what = f"the organisation policy {TRUSTED_IMAGES} does not allow the images of {owner}"
+            pools = ", ".join(pool.name for pool in cluster.groups if f"projects/{offers.image_project(pool)}" == owner)
+            what = f"{pools}: the organisation policy {constraint} does not allow the images of {owner}"
             trusted = ", ".join(sorted(allowed - denied)) or "your own project"
             fix = f"set `image` to one of {trusted}, or ask your organisation's administrators to allow {owner}"
             yield fail("policy", what, fix, code="gcp_policy")

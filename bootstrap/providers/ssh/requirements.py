@@ -144,7 +144,10 @@ def find_incompatible_setting(facts: Facts) -> tuple[str, str] | None:
             f"remove `firewall-backend` from the host's {DAEMON} or docker.service, restart the engine, "
             "and run the same command again"
         )
-        return "the engine uses the firewall backend nftables, which swarm mode does not support", fix
+        return (
+            "the engine uses the firewall backend nftables, which lacks the chain DOCKER-USER that bootstrap needs",
+            fix,
+        )
     return None
 
 

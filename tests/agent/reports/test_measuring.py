@@ -157,6 +157,16 @@ def test_the_rules_of_the_routing_mesh_are_missed_until_the_engine_restarts(node
     assert checked(node, watch, 1) == set()
 
 
+def test_the_routing_mesh_of_newer_engines_is_checked_with_the_rules_of_its_bridge(node):
+    port = "-A DOCKER ! -i docker_gwbridge -p tcp -m tcp --dport 80 -j DNAT --to-destination 172.18.0.2:80\n"
+    watch = NetworkWatch(node)
+    for rules in (NAT + port, NAT):
+        node.rules["iptables", "nat"] = rules
+        assert checked(node, watch, 3) == set()
+    node.rules["iptables", "nat"] = ""
+    assert checked(node, watch) == {"firewall_missing"}
+
+
 def test_an_engine_that_is_down_is_not_blamed_for_its_rules(node):
     node.rules["iptables", "nat"], node.details, watch = "", None, NetworkWatch(node)
     with pytest.raises(EngineError):

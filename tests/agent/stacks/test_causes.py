@@ -9,6 +9,7 @@ from bootstrap.agent.health import Facts
 from bootstrap.agent.health.causes import rare_failures
 from bootstrap.agent.health.services import find_service_problems
 from bootstrap.agent.reports.inbox import INBOX
+from bootstrap.agent.reports.pulls import find_first_errors
 from bootstrap.swarm.view import Silence
 from tests.dashboard.cluster import WallClock, agent_context
 from tests.dashboard.engine import SimulatedEngine
@@ -177,3 +178,19 @@ def test_a_task_that_stays_new_names_the_network_without_addresses(engine, pools
     engine.add_task("web", None, "new", slot=3, ago=age)
     late = read(engine)["services"][0]["late"]
     assert late["error"].startswith(error) if error else not (late and late["error"])
+
+
+@pytest.mark.parametrize("error", ["error from registry: rate limit\nreached", "no matching manifest " + "x" * 400])
+def test_a_task_with_the_error_of_its_pull_is_blamed_on_the_image(engine, error):
+    """Since engine 29.7, the log and the task have this error, which need not name the image."""
+    engine.deploy("web", "shop/web:1", replicas=1)
+    task = engine.add_task("web", "w1", "rejected", error)
+    fields = {"level": "error", "task.id": task["ID"], "service.id": "id-web", "error": error}
+    log = [json.dumps({**fields, "msg": message}) for message in ("pulling image failed", "fatal task error")]
+
+    send(pulls=find_first_errors(log))
+
+    assert read(engine)["services"][0]["late"]["cause"]["code"] == "image"
+    assert find_first_errors(log[1:] * 2) == {}
+    task["Status"]["Err"] = "invalid mount config"
+    assert not read(engine)["services"][0]["late"]["cause"]

@@ -4,7 +4,7 @@
 #> daemon-refused.yml:19:5: error[E043]: docker.daemon.cluster-store: daemon key 'cluster-store' is not allowed: swarm mode manages this itself; remove it
 #> daemon-refused.yml:20:5: error[E043]: docker.daemon.data-root: daemon key 'data-root' is not allowed: bootstrap requires /var/lib/docker; mount your disk there, and at /var/lib/containerd for images, with a pre_docker hook
 #> daemon-refused.yml:21:5: error[E043]: docker.daemon.iptables: daemon key 'iptables: false' is not allowed: published ports and overlay networks need it; remove it
-#> daemon-refused.yml:22:5: error[E043]: docker.daemon.firewall-backend: daemon key 'firewall-backend: nftables' is not allowed: swarm mode does not support it; remove it
+#> daemon-refused.yml:22:5: error[E043]: docker.daemon.firewall-backend: daemon key 'firewall-backend: nftables' is not allowed: it lacks the chain DOCKER-USER, which bootstrap needs; remove it
 #> daemon-refused.yml:23:5: error[E043]: docker.daemon.tlsverify: daemon key 'tlsverify' is not allowed: swarm mode manages this itself; remove it
 #> daemon-refused.yml:24:5: error[E043]: docker.daemon.proxies: daemon key 'proxies' is not allowed: bootstrap sets it; use docker.proxy
 version: 2

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
 from bootstrap.agent.protocol.names import ARRIVAL_HOOK, DRAIN_HOOK
+from bootstrap.clouds.aws import AwsError
 from bootstrap.core.health.background import check_setbacks
 from bootstrap.core.plan.apply import apply
 from bootstrap.core.plan.diff import diff
+from bootstrap.providers.aws.machines.group_api import GroupApi
 from bootstrap.providers.aws.machines.group_lookup import find_group
 from bootstrap.providers.aws.machines.group_settings import find_template
 from bootstrap.providers.aws.machines.reserve import arrival_hook
@@ -123,3 +125,23 @@ def test_a_group_that_follows_the_latest_version_gets_its_number(provider: AwsPr
     change_group(provider, UPDATE, LaunchTemplate={**OWN, "Version": str(before)})
     assert up(provider) == {"manual.template"}
     assert read_version(provider) == str(before + 1)
+
+
+def test_a_size_is_set_with_the_template_if_aws_denies_the_call_without_one(provider: AwsProvider) -> None:
+    call = provider.api.call
+    sent = []
+
+    def require_version(_: Any, service: str, operation: str, **params: Any) -> Any:
+        if operation == UPDATE:
+            sent.append(params.get("LaunchTemplate", {}).get("Version", ""))
+            if not sent[-1].isdecimal():
+                raise AwsError("not authorized", where=UPDATE, fix="", code="aws_denied", reason="AccessDenied")
+        return call(service, operation, **params)
+
+    up(provider)
+    with patch.object(type(provider.api), "call", require_version):
+        GroupApi(provider._context, "prod-pool-web").resize(MaxSize=2)
+
+    assert [version.isdecimal() for version in sent] == [False, True]
+    assert find_group(provider._context, "prod-pool-web")["MaxSize"] == 2
+    up(provider)

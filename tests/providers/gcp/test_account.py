@@ -237,6 +237,48 @@ def test_an_image_that_may_be_trusted_passes(project, policy, image):
     assert problems(project, cluster) == []
 
 
+@pytest.mark.parametrize(
+    ("listed", "enforced"),
+    [
+        ({"allValues": "DENY"}, set()),
+        ({"allowedValues": ["projects/demo-project/zones/europe-west3-a/instances/bastion"]}, set()),
+        ({"allValues": "ALLOW"}, {"compute.managed.vmExternalIpAccess"}),
+    ],
+)
+def test_only_public_machines_are_refused_if_a_policy_forbids_them(project, listed, enforced):
+    project.gcp.accounts.public_machines = listed
+    project.gcp.accounts.enforced = enforced
+
+    text = refusal(project, replace(PROD, managers=replace(PROD.managers, public=True)))
+
+    assert "vmExternalIpAccess forbids public addresses on machines; remove `public: true` for 'managers'," in text
+    assert problems(project) == []
+
+
+def test_the_managed_policy_of_images_is_read_too(project):
+    policy = "compute.managed.trustedImageProjects"
+    project.gcp.accounts.enforced = {policy}
+    project.gcp.accounts.parameters[policy] = {"allowedValues": ["projects/corp"]}
+    assert refusal(project).startswith(f"managers, web: the organisation policy constraints/{policy} does not allow")
+
+    project.gcp.accounts.parameters[policy] = {"allowedValues": ["projects/314159"]}  # a number can be any project
+    assert problems(project) == []
+
+
+def test_a_project_that_cannot_have_tags_gets_a_cure_that_works(project):
+    scaled = gcp_cluster(pools={"web": {"min": 0, "max": 2, "autoscale": {"tasks": True}}})
+    project.gcp.fault("error", "cloudresourcemanager.tag*", status=400)
+
+    with pytest.raises(BootstrapError) as caught:
+        project.up(scaled)
+
+    assert "`upkeep: {repair: off}`" in caught.value.fix
+    assert not project.open(scaled).instances()
+    cured = replace(gcp_cluster(pools={"web": {"count": 1}}), repair=None)
+    project.up(cured)
+    assert not project.plan(cured)
+
+
 def in_own_network(project, cidr="10.0.0.0/20", **network):
     """A cluster for the subnetwork `nodes` of the new network `corp`."""
     nodes = {"name": "nodes", "network": "global/networks/corp", "ipCidrRange": cidr}

@@ -40,7 +40,7 @@ def test_an_existing_network_and_no_load_balancer_need_no_quota(project):
 
 
 def test_a_half_created_cluster_needs_only_the_rest(project):
-    project.gcp.catalog.quotas |= dict.fromkeys(SETTINGS, 1)
+    project.gcp.catalog.quotas |= dict.fromkeys(SETTINGS, 1) | {"STATIC_ADDRESSES": 2, "IN_USE_ADDRESSES": 3}
     project.gcp.fault("forbidden", "compute.routers.insert")
     with pytest.raises(BootstrapError):
         project.up(BALANCED)
@@ -59,11 +59,28 @@ def test_a_running_cluster_gets_no_load_balancer_without_an_address(project):
     assert project.plan(BALANCED), "`replace` and `recover` need a plan all the same"
 
 
-def test_public_machines_and_the_load_balancer_share_one_quota(project):
-    small = replace(BALANCED, managers=replace(BALANCED.managers, public=True))
-    project.gcp.catalog.quotas["IN_USE_ADDRESSES"] = small.managers.size.desired
+def test_public_machines_and_each_forwarding_rule_share_one_quota(project):
+    private = replace(gcp_cluster(pools={}), https=Https("managers", load_balancer=True))
+    small = replace(private, managers=replace(private.managers, public=True))
+    project.gcp.catalog.quotas["IN_USE_ADDRESSES"] = 4
 
-    assert f"needs {small.managers.size.desired + 1} more" in refusal(project, small)
+    assert "needs 5 more; remove `public: true`" in refusal(project, small)
+    assert problems(project, private) == []
+    project.up(private)
+    assert len(project.open(private).instances()) == 3
+
+
+@pytest.mark.parametrize("metric", ["STATIC_ADDRESSES", "IN_USE_ADDRESSES"])
+def test_cloud_nat_needs_an_address(project, metric):
+    project.gcp.catalog.quotas[metric] = 0
+
+    assert "needs 1 more; free one for Cloud NAT" in refusal(project, PLAIN)
+
+
+def test_a_negative_limit_is_no_limit(project):
+    project.gcp.catalog.quotas |= dict.fromkeys(project.gcp.catalog.quotas, -1)
+
+    assert problems(project, BALANCED) == []
 
 
 @pytest.mark.parametrize("metric", ["NETWORKS", "STATIC_ADDRESSES"])

@@ -46,6 +46,8 @@ class Accounts:
         self.locations: Item = {"allValues": "ALLOW"}  # the effective list of the policy gcp.resourceLocations
         self.enforced: set[str] = set()  # boolean constraints, such as compute.requireOsLogin
         self.trusted_images: Item = {"allValues": "ALLOW"}  # the effective list of compute.trustedImageProjects
+        self.public_machines: Item = {"allValues": "ALLOW"}  # the effective list of compute.vmExternalIpAccess
+        self.parameters: dict[str, Item] = {}  # of managed constraints
         self.page_size = 100
         self.lifetimes: dict[str, int] = {}  # seconds of the tokens of accounts, if not an hour
         self.issue: Callable[[str, list[str]], str] = lambda _email, _scopes: ""  # returns a new access token
@@ -86,13 +88,15 @@ class Accounts:
             raise Refused(400, "badRequest", f"constraints/{constraint} is in a Managed constraint format. {said}")
         if constraint == "compute.trustedImageProjects":
             return {**call.body, "listPolicy": self.trusted_images}
+        if constraint == "compute.vmExternalIpAccess":
+            return {**call.body, "listPolicy": self.public_machines}
         if constraint == "gcp.resourceLocations":
             return {**call.body, "listPolicy": self.locations}
         return {**call.body, "booleanPolicy": {"enforced": True} if constraint in self.enforced else {}}
 
     def _get_effective_policy(self, call: Call) -> Item:
         constraint = call.get("policiesId")
-        rule = {"enforce": constraint in self.enforced}
+        rule = {"enforce": constraint in self.enforced, "parameters": self.parameters.get(constraint, {})}
         return {"name": f"projects/{self._number}/policies/{constraint}", "spec": {"rules": [rule]}}
 
     def email(self, name: str) -> str:

@@ -166,7 +166,7 @@ class Catalog:
     def spend(self, metric: str, more: float) -> None:
         """Fail an operation for which a quota is too low."""
         limit = self.quotas[metric]
-        if self._used(metric) + more > limit:
+        if 0 <= limit < self._used(metric) + more:
             where = "globally" if metric in GLOBAL else f"in region {self.region}"
             raise OperationFailed("QUOTA_EXCEEDED", f"Quota '{metric}' exceeded.  Limit: {limit:.1f} {where}.")
 
@@ -183,8 +183,10 @@ class Catalog:
         metric = re.sub(r"(?=[A-Z])", "_", collection).upper()
         if metric in GLOBAL:
             self.spend(metric, 0)
-        elif collection == "addresses":
+        if collection in {"addresses", "routers"}:
             self.spend("STATIC_ADDRESSES", 0)
+        if collection in {"forwardingRules", "routers"}:
+            self.spend("IN_USE_ADDRESSES", 0)
 
     def _used(self, metric: str) -> int:
         instances = [one for key, one in self._resources.items() if re.search(r"/instances/[^/]+$", key)]
@@ -193,9 +195,15 @@ class Catalog:
         if metric.startswith("CPUS"):
             names = (one["machineType"].rsplit("/", 1)[1] for one in instances)
             return sum(quota_cpus(name, TYPES[name][0]) for name in names)
+        # "Allocation quotas" counts an address for each forwarding rule, and Cloud NAT's automatic one for both quotas.
+        nats = sum(len(one.get("nats") or ()) for one in self._resources.values())
         if metric == "IN_USE_ADDRESSES":
-            return sum(map(public_addresses, instances))
-        collection = re.sub(r"_(.)", lambda found: found[1].upper(), metric.removeprefix("STATIC_").lower())
+            return sum(map(public_addresses, instances)) + self._count("forwardingRules") + nats
+        if metric == "STATIC_ADDRESSES":
+            return self._count("addresses") + nats
+        return self._count(re.sub(r"_(.)", lambda found: found[1].upper(), metric.lower()))
+
+    def _count(self, collection: str) -> int:
         return sum(key.rsplit("/", 2)[-2] == collection for key in self._resources)
 
     def _quotas(self, metrics: dict[str, int]) -> list[dict[str, Any]]:

@@ -68,6 +68,24 @@ class GroupApi:
         call = partial(self.context.aws.call, "autoscaling", operation, AutoScalingGroupName=self.name, **params)
         self.context.retry(call, _is_temporary, NEW_ROLE_TIMEOUT, POLL_INTERVAL)
 
+    def resize(self, **sizes: int) -> None:
+        """Change the group's limits or its desired capacity.
+
+        The printed policies deny an update that names no version of the template, unless AWS omits the condition key
+        for a call without a template. It does not document that, so a denied call is repeated with the template. It is
+        not sent at first, because AWS refuses a template whose image is withdrawn.
+        """
+        try:
+            self.call("update_auto_scaling_group", **sizes)
+        except AwsError as error:
+            group = find_group(self.context, self.name) if error.code == "aws_denied" else None
+            if not group or not (template := find_template(group)):
+                raise
+            version = {key: template[key] for key in ("LaunchTemplateName", "Version")}
+            if newest := self.context.versions.get(version["LaunchTemplateName"]):  # AWS can still list the former one
+                version["Version"] = str(newest)
+            self.call("update_auto_scaling_group", **sizes, **_launch_from(group, version))
+
     def wait_until(self, what: str, patience: float, test: Callable[[Mapping[str, Any]], bool]) -> None:
         """Wait until `test` accepts the group's description, which is {} once the group is deleted.
 
@@ -147,7 +165,7 @@ class GroupApi:
 
     def shrink_to_zero(self, patience: float) -> None:
         """Terminate all machines, and wait for that. Raises BootstrapError after `patience` seconds."""
-        self.call("update_auto_scaling_group", **ZERO_SIZE)
+        self.resize(**ZERO_SIZE)
         self.wait_until("its machines are still running", patience, self._release_and_check_empty)
 
 
@@ -174,16 +192,20 @@ def use_version(context: AwsContext, template: str, *, with_mixed: bool) -> None
         mixed = group.get("MixedInstancesPolicy")
         if find_template(group).get("LaunchTemplateName") != template or group.get("Status"):
             continue
-        params: dict[str, Any] = {"AutoScalingGroupName": group["AutoScalingGroupName"]}
-        if not mixed:
-            params["LaunchTemplate"] = version
-        elif with_mixed:
-            launch = {**mixed["LaunchTemplate"], "LaunchTemplateSpecification": version}
-            params["MixedInstancesPolicy"] = {**mixed, "LaunchTemplate": launch}
-        else:
+        if mixed and not with_mixed:
             continue
+        params = {"AutoScalingGroupName": group["AutoScalingGroupName"], **_launch_from(group, version)}
         call = partial(context.aws.call, "autoscaling", "update_auto_scaling_group", **params)
         context.retry(call, _is_temporary, NEW_ROLE_TIMEOUT, POLL_INTERVAL)
+
+
+def _launch_from(group: Mapping[str, Any], version: Mapping[str, str]) -> dict[str, Any]:
+    """Return the arguments of an update that gives the group this version of its launch template."""
+    mixed = group.get("MixedInstancesPolicy")
+    if not mixed:
+        return {"LaunchTemplate": version}
+    launch = {**mixed["LaunchTemplate"], "LaunchTemplateSpecification": version}
+    return {"MixedInstancesPolicy": {**mixed, "LaunchTemplate": launch}}
 
 
 def _is_temporary(error: AwsError) -> bool:

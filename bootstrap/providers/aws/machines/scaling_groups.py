@@ -260,7 +260,7 @@ class ScalingGroup(Resource):
         """Give an existing group at least this size. Until its next update, the CPU target cannot shrink it."""
         self._api.set_cpu_target(CpuTarget(self.cpu, only_adds=bool(self.cpu)), before=self._cpu_target)
         size = max(size, group_sizes(self.context).get(self.name, 0))
-        self._api.call("update_auto_scaling_group", MaxSize=max(self.maximum, size), DesiredCapacity=size)
+        self._api.resize(MaxSize=max(self.maximum, size), DesiredCapacity=size)
 
     def delete(self) -> None:
         """Delete the group with its machines, and wait until it is gone.

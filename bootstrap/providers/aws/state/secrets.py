@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar, Self
@@ -72,6 +72,11 @@ ADMINISTRATION = (
 PLACEHOLDER = "none"  # the value of a parameter's first version
 TAKEN = "ParameterAlreadyExists"
 
+_BYPASS_DENIED_HINT = (
+    "a policy forbids skipping KMS's lockout check, which you need without kms:PutKeyPolicy on all keys; "
+    "run the first `up` as an administrator, or set your own key in `aws.kms_key`"
+)
+
 
 @dataclass(frozen=True)
 class Key(Resource):
@@ -107,7 +112,7 @@ class Key(Resource):
         self._check_alias(existing)
         key = existing or self._create_key()
         if existing:
-            self._set("put_key_policy", KeyId=key, PolicyName="default", **self._policy)
+            self._write_policy(partial(self._set, "put_key_policy", KeyId=key, PolicyName="default"))
         self.context.retry(partial(self._set_alias, key), _is_alias_late, pause=POLL_INTERVAL)
         self._set("enable_key_rotation", KeyId=key)
 
@@ -145,18 +150,28 @@ class Key(Resource):
     def _create_key(self) -> str:
         tags = [{"TagKey": tag["Key"], "TagValue": tag["Value"]} for tag in self.context.new_tags(self.name)]
         what = f"Secrets of the swarm {self.context.cluster}"
-        answer = self.context.aws.call("kms", "create_key", Description=what, Tags=tags, **self._policy)
+        answer = self._write_policy(partial(self.context.aws.call, "kms", "create_key", Description=what, Tags=tags))
         return str(answer["KeyMetadata"]["KeyId"])
 
-    @property
-    def _policy(self) -> dict[str, Any]:
-        """Arguments for the key policy.
+    def _write_policy(self, call: Callable[..., Any]) -> Any:
+        """Return the answer of `call` with the key policy. KMS's lockout check is skipped only if it has failed.
 
         KMS refuses a policy under which the caller could not change it later. `bootstrap iam` allows that change only
         for keys with the cluster's tag, which a new key does not have yet. The check can be skipped safely, since the
-        policy allows the account to change it.
+        policy allows the account to change it. But some organizations deny each call that skips it.
         """
-        return {"Policy": json.dumps(self.policy_document), "BypassPolicyLockoutSafetyCheck": True}
+        policy = json.dumps(self.policy_document)
+        try:
+            return call(Policy=policy)
+        except AwsError as error:
+            if error.reason != "MalformedPolicyDocumentException":
+                raise
+        try:
+            return call(Policy=policy, BypassPolicyLockoutSafetyCheck=True)
+        except AwsError as error:
+            if error.code == "aws_denied":
+                error.fix = _BYPASS_DENIED_HINT
+            raise
 
     def _set(self, operation: str, **params: Any) -> None:
         """Call KMS, and repeat the call until KMS knows the new key."""

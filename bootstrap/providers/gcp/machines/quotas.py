@@ -53,6 +53,7 @@ def check_quota(cluster: Cluster, gcp: Gcp, present: Mapping[str, int], disks: C
     quotas = _read_quotas(gcp, f"regions/{gcp.region}")
     quotas += [quota for quota in _read_quotas(gcp, f"projects/{gcp.project}") if quota["metric"] == GLOBAL_QUOTA]
     has_spot_quota = any(quota["metric"] == SPOT_QUOTA and quota["limit"] for quota in quotas)
+    quotas = [quota for quota in quotas if quota["limit"] >= 0]  # a negative limit means none
     demands = []
     for pool, count in missing:
         each = _needs(gcp, cluster, pool, separate=has_spot_quota and bool(pool.spot))

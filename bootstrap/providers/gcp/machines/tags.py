@@ -52,6 +52,10 @@ API = "cloudresourcemanager"
 OPERATION_TIMEOUT = 120.0  # seconds until a change of tags is done
 # (HTTP status, reason) by the gRPC code of a failed operation.
 ERRORS = {5: (404, "NOT_FOUND"), 6: (409, "ALREADY_EXISTS"), 7: (403, "PERMISSION_DENIED")}
+_NO_TAGS_HINT = (
+    "if the project cannot have tags, write `upkeep: {repair: off}`, and give each pool with `autoscale: {tasks: true}` "
+    "a `count` or `autoscale: {cpu: 60}` instead"
+)
 _CREATING = {f"resourcemanager.{kind}.create" for kind in ("tagKeys", "tagValues", "tagValueBindings")}
 
 
@@ -99,8 +103,11 @@ class Tag(Resource):
         try:
             _change(self.context, API, "POST", kind, body)
         except GcpError as error:
-            if not error.exists:
-                raise
+            if error.exists:
+                return
+            if error.status in {400, 403}:
+                error.fix = f"{error.fix}; {_NO_TAGS_HINT}"
+            raise
 
     def _wait_for(self, find: Callable[[GcpContext], str]) -> str:
         """Return the ID that `find` returns as soon as Google lists it.
@@ -259,14 +266,14 @@ def _find_value(context: GcpContext) -> str:
 
 
 def _list_visible(context: GcpContext, kind: str, parent: str) -> list[dict[str, Any]]:
-    """Return the keys or values, or [] if Google forbids listing them.
+    """Return the keys or values, or [] if Google refuses to list them.
 
-    Then there is no tag yet (see `existing_tag`), or the key is deleted.
+    Then there is no tag yet (see `existing_tag`), the key is deleted, or the project cannot have tags.
     """
     try:
         return _list(context, kind, parent)
     except GcpError as error:
-        if error.status != 403:
+        if error.status not in {400, 403}:
             raise
         return []
 

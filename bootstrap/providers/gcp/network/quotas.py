@@ -13,7 +13,7 @@ from bootstrap.model.finding import Finding
 from bootstrap.providers.base import Instance
 from bootstrap.providers.fleet import missing_machines
 from bootstrap.providers.gcp.context import GcpContext
-from bootstrap.providers.gcp.network.load_balancer import Address, existing_balancer, wanted_balancer
+from bootstrap.providers.gcp.network.load_balancer import Address, ForwardingRule, existing_balancer, wanted_balancer
 from bootstrap.providers.gcp.network.vpc import Network, Router, Subnetwork, existing_network, wanted_network
 from bootstrap.providers.quotas import Need
 
@@ -21,21 +21,21 @@ _REQUEST_HINT = "request a higher quota in the Google Cloud console (IAM & Admin
 
 
 class _Quota(NamedTuple):
-    """A quota of Compute Engine. Each resource of this `kind` uses one of it."""
+    """A quota of Compute Engine. Each resource of these `kinds` uses one of it."""
 
     metric: str
-    kind: str
-    alternative: str
+    kinds: tuple[str, ...]
     is_regional: bool = False
 
 
-# The project has quotas for addresses under the same names, but they apply only to global addresses.
+# The project has quotas for addresses under the same names, but they apply only to global addresses. Google counts the
+# load balancer's address once for each forwarding rule, and Cloud NAT's automatic address for both quotas.
 _QUOTAS = (
-    _Quota("NETWORKS", Network.kind, NO_NETWORK_HINT),
-    _Quota("SUBNETWORKS", Subnetwork.kind, NO_NETWORK_HINT),
-    _Quota("ROUTERS", Router.kind, NO_NETWORK_HINT),
-    _Quota("STATIC_ADDRESSES", Address.kind, NO_ADDRESS_HINT, is_regional=True),
-    _Quota("IN_USE_ADDRESSES", Address.kind, NO_ADDRESS_HINT, is_regional=True),
+    _Quota("NETWORKS", (Network.kind,)),
+    _Quota("SUBNETWORKS", (Subnetwork.kind,)),
+    _Quota("ROUTERS", (Router.kind,)),
+    _Quota("STATIC_ADDRESSES", (Address.kind, Router.kind), is_regional=True),
+    _Quota("IN_USE_ADDRESSES", (ForwardingRule.kind, Router.kind), is_regional=True),
 )
 
 
@@ -47,24 +47,34 @@ def check_network_quotas(
     present = {resource.key for resource in (*existing_network(context), *existing_balancer(cluster, context))}
     missing = Counter(resource.kind for resource in wanted if resource.key not in present)
     for quota in _QUOTAS:
-        amount = missing[quota.kind]
-        if amount and quota.metric == "IN_USE_ADDRESSES":
-            amount += _count_public_machines(cluster, list_instances())
-        if amount:
-            yield from _check(context.gcp, quota, amount)
+        amount = sum(missing[kind] for kind in quota.kinds)
+        if not amount:
+            continue
+        public = _count_public_machines(cluster, list_instances()) if quota.metric == "IN_USE_ADDRESSES" else 0
+        alternative = _advise_addresses(missing, public) if quota.is_regional else NO_NETWORK_HINT
+        yield from _check(context.gcp, quota, amount + public, alternative)
+
+
+def _advise_addresses(missing: Counter[str], public_machines: int) -> str:
+    """Return how to need fewer addresses. `missing` has the number of new resources by kind."""
+    if public_machines > 1:
+        return "remove `public: true`, so that the machines share the one address of Cloud NAT"
+    if missing[Address.kind] or missing[ForwardingRule.kind]:
+        return NO_ADDRESS_HINT
+    return "free one for Cloud NAT (`gcloud compute addresses list` and `gcloud compute instances list` show them)"
 
 
 def _count_public_machines(cluster: Cluster, instances: Iterable[Instance]) -> int:
-    """Count the missing machines with public addresses. These count for the same quota as that of the load balancer."""
+    """Count the missing machines with public addresses. These count for the same quota as NAT and the load balancer."""
     present = Counter(machine.pool for machine in instances)
     return sum(count for pool, count in missing_machines(cluster, present) if pool.public)
 
 
-def _check(gcp: Gcp, quota: _Quota, amount: int) -> Iterator[Finding]:
+def _check(gcp: Gcp, quota: _Quota, amount: int, alternative: str) -> Iterator[Finding]:
     """Yield whether the quota has room for `amount` more; nothing if Google does not list it."""
     place = gcp.region if quota.is_regional else gcp.project
     path = f"regions/{place}" if quota.is_regional else f"projects/{place}"
-    need = Need(f"{quota.metric} in {place}", amount, quota.alternative)
+    need = Need(f"{quota.metric} in {place}", amount, alternative)
     try:
         listed = gcp.get(path).get("quotas") or ()
     except GcpError as error:
