@@ -132,6 +132,22 @@ class Billed(Protocol):
 
 
 @runtime_checkable
+class GivesAddress(Protocol):
+    """A resource that can give machines another address for their outgoing connections."""
+
+    def describe_new_address(self, old: Any) -> str | None:
+        """Return which machines get one by the change from `old`, which is None for a new resource; else None."""
+
+
+@runtime_checkable
+class OmitsTags(Protocol):
+    """A template whose machines cannot have each tag of the inventory."""
+
+    def list_omitted_tags(self) -> Collection[str]:
+        """Return the names of the tags that its machines do not get."""
+
+
+@runtime_checkable
 class AllowsUdp(Protocol):
     """A resource with rules of a firewall."""
 

@@ -235,8 +235,10 @@ class FakeRunner:
     hostname: str
 
     def run(self, argv: Sequence[str], *, stdin: str = "", timeout: float = 60.0) -> Result:
-        if argv in (LIST_COMMAND, ["true"]):
-            return self._list_containers() if argv == LIST_COMMAND else Result(0, "")
+        if tuple(argv) == LIST_COMMAND:
+            return self._list_containers()
+        if tuple(argv) == ("true",):
+            return Result(0, "")
         if not is_sent(argv) and not self.world.has_this_agent(self.hostname):
             return OTHER_VERSION
         given = json.loads(stdin or "{}")

@@ -93,7 +93,7 @@ case "$name $*" in
     ;;
   "apt-cache madison docker-cli" | "dnf "*" repoquery docker-cli") [ ! -e "$MACHINE/split" ] || echo docker-cli ;;
   "apt-cache madison containerd.io") sed 's/.*/containerd.io | &-1~debian.13~trixie | url/' "$MACHINE/containerds" ;;
-  "dnf "*" repoquery "*" containerd.io") cat "$MACHINE/containerds" ;;
+  "dnf "*" repoquery "*" containerd.io "*) cat "$MACHINE/containerds" ;;
   "dpkg-query -W -f=\${Version} containerd.io" | "rpm -q --qf %{VERSION} containerd.io") cat "$MACHINE/containerd" ;;
   "rpm -q --qf %{VERSION}\n -- "*) echo 26.1.5 ;;
   "dpkg-query -W -f=\${Version} "*) [ ! -e "$MACHINE/installed/$last" ] || printf '26.1.5 installed' ;;

@@ -14,7 +14,7 @@ from dataclasses import replace
 from itertools import product
 
 from bootstrap.agent.health import Note
-from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.control import FORMED, Control
 from bootstrap.agent.protocol.names import is_copied
 from bootstrap.agent.protocol.status import ProblemEntry
 from bootstrap.apps.facts import InventoryFacts
@@ -25,7 +25,7 @@ from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import engine_of, oldest_api
 from bootstrap.model.logs import SETTING
 from bootstrap.model.repositories import find_reference, list_targets
-from bootstrap.model.resource import Action, Billed, FieldChange, Plan, Resource
+from bootstrap.model.resource import Action, Billed, FieldChange, GivesAddress, OmitsTags, Plan, Resource
 from bootstrap.model.units import spell_duration
 from bootstrap.providers.base import Instance
 from bootstrap.providers.control import existing_fields, wanted_fields
@@ -40,6 +40,31 @@ def costs(plan: Plan) -> Iterator[Note]:
             continue
         if isinstance(change.resource, Billed) and (message_and_fix := change.resource.describe_added_cost(change.old)):
             yield Note("cost", None, *message_and_fix)
+
+
+def note_new_addresses(plan: Plan, cluster: Cluster, control: Control | None) -> Iterator[Note]:
+    """Yield a note for each outgoing address that a running cluster gets."""
+    if not control or control["phase"] != FORMED:
+        return
+    fix = f"if others allow the cluster by its addresses, add the new ones; `bootstrap status {cluster.file} -o json` lists `nat_addresses`"
+    for change in plan.changes:
+        resource = change.resource
+        if change.action is Action.DELETE or not isinstance(resource, GivesAddress):
+            continue
+        if message := resource.describe_new_address(change.old):
+            yield Note("outgoing_address", None, message, fix)
+
+
+def note_omitted_tags(plan: Plan) -> Iterator[Note]:
+    """Yield a note if the plan writes a template whose machines cannot have some of the inventory's tags."""
+    names: set[str] = set()
+    for change in plan.changes:
+        if change.action is not Action.DELETE and isinstance(change.resource, OmitsTags):
+            names.update(change.resource.list_omitted_tags())
+    if names:
+        message = f"the instances do not get these tags, but their disks and the other resources do: {', '.join(sorted(names))}"
+        fix = "AWS allows only ASCII letters, digits and + - = . , _ : @ in the names of tags that an instance can read"
+        yield Note("tags_omitted", None, message, fix)
 
 
 def scaling_rules(cluster: Cluster, control: Control | None) -> Iterator[Note]:
@@ -59,12 +84,14 @@ def scaling_rules(cluster: Cluster, control: Control | None) -> Iterator[Note]:
 
 
 def with_notes(plan: Plan, cluster: Cluster, control: Control | None) -> Plan:
-    """Return the plan with added notes on the cluster's configuration, scaling rules, costs and opened ports."""
+    """Return the plan with added notes on the cluster's configuration, scaling rules, costs, addresses and ports."""
     facts = InventoryFacts.of_plan(cluster, control, Silence(), plan)
     added = (
         *configuration_notes(facts),
         *scaling_rules(cluster, control),
         *costs(plan),
+        *note_new_addresses(plan, cluster, control),
+        *note_omitted_tags(plan),
         *exposure_notes(cluster, plan),
     )
     return replace(plan, notes=(*plan.notes, *(note.as_json() for note in added)))

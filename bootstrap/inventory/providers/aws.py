@@ -57,13 +57,16 @@ _TARGET_GROUP = re.compile(
 _MAX_TAGS = 40  # AWS allows 50, and bootstrap adds some
 _RESERVED_TAG = re.compile(r"(?i:aws|bootstrap):|Name$")
 # Nodes read their tags from the metadata service. With this enabled, AWS does not start a machine with other tag names.
-_TAG = r"(?!\.{1,2}$|_index$)[A-Za-z0-9+=.,_:@-]{1,128}"
-_TAG_HINT = "use letters, digits and + - = . , _ : @"
+_INSTANCE_TAG = re.compile(r"(?!\.{1,2}$|_index$)[A-Za-z0-9+=.,_:@-]{1,128}")
+_INSTANCE_TAG_HINT = (
+    "use letters, digits and + - = . , _ : @, since AWS allows only these on the cluster's instances; "
+    "`aws.tags` also allows spaces, slashes and other alphabets"
+)
 # IAM roles and SSM parameters get the tags of `aws.tags` too. They accept no commas in names, and fewer characters in
 # values.
-_SHARED_TAG_NAME = f"(?![^,]*,){_TAG}"
-_SHARED_TAG_VALUE = r"""[^,!"#$%&'()*;<>?\[\\\]^`{|}~]*"""
-_SHARED_TAG_HINT = "use letters, digits and + - = . _ : @"
+_SHARED_TAG_NAME = re.compile(r"(?! )[\w +=.:/@-]{1,128}(?<! )")
+_SHARED_TAG_VALUE = re.compile(r"""[^,!"#$%&'()*;<>?\[\\\]^`{|}~]*""")
+_SHARED_TAG_HINT = "use letters, digits, spaces and + - = . _ : / @"
 
 DEFAULT_ZONES = ("a", "b", "c")
 # Regions in which accounts do not see these three zones. Only for offline checks: `plan` asks AWS.
@@ -303,9 +306,18 @@ def check_aws_tags(draft: Draft, settings: AwsSettings) -> Iterator[Flaw]:
         for name in filter(_RESERVED_TAG.match, tags):
             yield Flaw("E050", (*loc, name), f"the tag {quoted(name)} is reserved", "choose another name", at_key=True)
     yield from check_tags(
-        shared_tags, name=_SHARED_TAG_NAME, value=_SHARED_TAG_VALUE, most=_MAX_TAGS, hint=_SHARED_TAG_HINT
+        shared_tags,
+        name=_SHARED_TAG_NAME.fullmatch,
+        value=_SHARED_TAG_VALUE.fullmatch,
+        most=_MAX_TAGS,
+        hint=_SHARED_TAG_HINT,
     )
-    yield from check_tags(machine_tags, name=_TAG, most=_MAX_TAGS, hint=_TAG_HINT)
+    yield from check_tags(machine_tags, name=fits_instance, most=_MAX_TAGS, hint=_INSTANCE_TAG_HINT)
+
+
+def fits_instance(tag: str) -> bool:
+    """Return whether AWS allows a tag of this name on the cluster's instances."""
+    return _INSTANCE_TAG.fullmatch(tag) is not None
 
 
 def check_subnets(draft: Draft, settings: AwsSettings) -> Iterator[Flaw]:

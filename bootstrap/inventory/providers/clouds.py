@@ -7,7 +7,7 @@ that lead to a value in the inventory. `draft` is the parsed inventory; its grou
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated
 
 from bootstrap.inventory.diagnostics import Flaw
@@ -70,16 +70,21 @@ def tag_layers(draft: Draft) -> Iterator[tuple[Loc, Mapping[str, str]]]:
 
 
 def check_tags(
-    layers: Iterable[tuple[Loc, Mapping[str, str]]], *, name: str, most: int, hint: str, value: str = ".*"
+    layers: Iterable[tuple[Loc, Mapping[str, str]]],
+    *,
+    name: Callable[[str], object],
+    most: int,
+    hint: str,
+    value: Callable[[str], object] = lambda _: True,
 ) -> Iterator[Flaw]:
-    """Check the tags against the cloud's limits. `name` and `value` are patterns, and `most` limits their number."""
+    """Check the tags against the cloud's limits. `name` and `value` accept a text, and `most` limits the number."""
     for place, tags in layers:
         if len(tags) > most:
             yield Flaw("E050", place, f"{len(tags)} tags", f"use at most {most}")
         for key, text in tags.items():
-            if not re.fullmatch(name, key, re.ASCII):
+            if not name(key):
                 yield Flaw("E050", (*place, key), f"{quoted(key)} is not a valid tag name", hint, at_key=True)
-            elif not re.fullmatch(value, text, re.ASCII):
+            elif not value(text):
                 yield Flaw("E050", (*place, key), f"{quoted(text)} is not a valid tag value", hint)
 
 

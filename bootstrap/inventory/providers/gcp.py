@@ -6,6 +6,7 @@ length. A `Draft` is the inventory while it is validated, and a `Flaw` is an err
 """
 
 import re
+import unicodedata
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Literal
 
@@ -211,10 +212,8 @@ class Gcp(InventoryProvider):
         yield from check_network(block.network, loc, existing=("name", "subnetwork"), new=("cidr",))
         yield from check_zones(block.network.zones or (), block.region, (*loc, "zones"), f"{block.region}-a")
         layers = [(("gcp", "tags"), block.tags or {}), *tag_layers(draft)]  # (path, tags) for each place with tags
-        name_pattern = "[a-z][a-z0-9_-]{0,62}"
-        value_pattern = "[a-z0-9_-]{0,63}"
         hint = "use lowercase letters, digits, _ and -, with a letter first"
-        yield from check_tags(layers, name=name_pattern, value=value_pattern, most=50, hint=hint)
+        yield from check_tags(layers, name=_is_label_name, value=_is_label_value, most=50, hint=hint)
         yield from _check_pools(draft)
         yield from _check_sources(draft)
         yield from check_prices(draft, block.prices, LIST_PRICES, ("gcp", "prices"))
@@ -235,6 +234,16 @@ class Gcp(InventoryProvider):
         block = draft.settings
         if isinstance(block, GcpSettings) and not block.network.name:
             yield Range(block.network.cidr or DEFAULT_CIDR, "the subnetwork", ("gcp", "network", "cidr"))
+
+
+def _is_label_name(text: str) -> bool:
+    return text[:1].isalpha() and _is_label_value(text)
+
+
+def _is_label_value(text: str) -> bool:
+    """Return whether Google allows it: 63 digits, `_`, `-` and letters of any alphabet but no capitals, in 128 bytes."""
+    is_allowed = all(char in "_-" or unicodedata.category(char) in {"Ll", "Lo", "Nd", "Nl", "No"} for char in text)
+    return is_allowed and len(text) <= 63 and len(text.encode()) <= 128
 
 
 def _check_pools(draft: Draft) -> Iterator[Flaw]:

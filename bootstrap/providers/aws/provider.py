@@ -374,7 +374,7 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def present_image(self, pool: Pool) -> str:
         """Return the ID of the image that a new template of this pool would get."""
         image = pool.image or ""
-        return Catalogue(self.api).image(image, pool.machines).id if is_family(image) else image
+        return Catalogue(self.api).image_of(pool).id if is_family(image) else image
 
     def advise_undelete(self) -> str:
         """Return the command that restores a deleted control object, or ""."""

@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Any
 
 from bootstrap.clouds.reads import read_all
+from bootstrap.inventory.providers.aws import fits_instance
 from bootstrap.model.cluster import Cluster, Role
 from bootstrap.providers.aws.context import (
     CLUSTER,
@@ -102,6 +103,7 @@ def _in_ec2(context: AwsContext, id_: str, raw: Mapping[str, Any]) -> Tagged:
         tags_of(raw),
         lambda tags: call("create_tags", Tags=tag_list(tags)),
         lambda names: call("delete_tags", Tags=[{"Key": name} for name in names]),
+        lambda name: not id_.startswith("i-") or fits_instance(name),
     )
 
 

@@ -89,7 +89,7 @@ from bootstrap.providers.gcp.network.load_balancer import (
     wanted_balancer,
 )
 from bootstrap.providers.gcp.network.open_rules import check_open_rules, wanted_denial
-from bootstrap.providers.gcp.network.quotas import check_network_quotas
+from bootstrap.providers.gcp.network.quotas import check_network_quotas, list_checked_metrics
 from bootstrap.providers.gcp.network.vpc import existing_network, wanted_network
 from bootstrap.providers.gcp.policies import list_limits, policies
 from bootstrap.providers.gcp.runner import SshAccess
@@ -619,7 +619,10 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     def _check_quota(self) -> Iterable[Finding]:
         """Return a finding for each quota that the machines which do not exist yet would use."""
         stored = disks.find_current(self._context) if self._has_data else ()
-        return quotas.check_quota(self.cluster, self.api, Counter(machine.pool for machine in self.instances()), stored)
+        present = Counter(machine.pool for machine in self.instances())
+        is_public = any(pool.public for pool in self.cluster.groups)
+        skipped = list_checked_metrics(self.cluster, self._context) if is_public else ()
+        return quotas.check_quota(self.cluster, self.api, present, stored, skipped)
 
 
 def open_provider(cluster: Cluster, say: Callable[[str], None]) -> GcpProvider:

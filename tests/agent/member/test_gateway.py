@@ -119,11 +119,12 @@ def test_the_old_bridge_gets_some_time_to_lose_its_endpoints(
 
 
 def test_pools_that_a_reload_has_emptied_are_read_from_the_file(host: Host, monkeypatch: pytest.MonkeyPatch):
-    info = {**host.engine.info(), "DefaultAddressPools": [{"Base": "", "Size": 24}]}
-    monkeypatch.setattr(host.engine, "info", lambda: info)
+    engine = host.context.engine
+    info = {**engine.info(), "DefaultAddressPools": [{"Base": "", "Size": 24}]}
+    monkeypatch.setattr(type(engine), "info", lambda _: info)
     file = Path(host.context.paths.daemon)
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text('{"default-address-pools": [{"base": "10.200.0.0/16", "size": 24}]}')
-    set_routes(host, "10.200.0.0/24 eth0 via")
+    file.write_text('{"default-address-pools": [{"base": "172.28.0.0/16", "size": 24}]}')
+    set_routes(host, "172.28.0.0/24 eth0 via")
 
-    assert create(host) == "10.200.1.0/24"
+    assert create(host) == "172.28.1.0/24"

@@ -712,6 +712,7 @@ ensure_engine() {
 # Install and hold exactly this version of Docker's own packages, signed with the known key.
 repository=https://download.docker.com
 version=29.1.3
+containerd=2.4.2
 
 add_engine() {
   command -v curl >/dev/null || add_packages curl
@@ -745,13 +746,20 @@ END_OF_SOURCE
   for other in docker.io docker-cli docker-compose docker-compose-v2 docker-doc podman-docker containerd runc; do
     ! is_installed "$other" || set -- "$@" "$other-"
   done
-  set -- "docker-ce=$exact" "docker-ce-cli=$exact" containerd.io "$@"
+  runtime=$(apt-cache madison containerd.io | grep -om1 " $containerd-[^ ]*") || :
+  keeps_containerd "$(dpkg-query -W -f='${Version}' containerd.io 2>/dev/null)" ||
+    set -- "containerd.io${runtime:+=${runtime# }}" "$@"
+  set -- "docker-ce=$exact" "docker-ce-cli=$exact" "$@"
   # shellcheck disable=SC2086
   if apt-get -s $only install --no-install-recommends -- "$@" >/dev/null 2>&1; then
     retry run_apt_install $only --no-install-recommends -- "$@"
     return
   fi
   retry add_from_apt "$@"
+}
+
+keeps_containerd() {
+  [ -n "$containerd" ] && is_installed containerd.io && ! printf '%s\n' "${1%%-*}" "$containerd" | sort -CV
 }
 
 version_in_apt() {
@@ -781,8 +789,10 @@ END_OF_SOURCE
     ! is_installed "$other" || retry dnf -q -y remove "$other"
   done
   run_versionlock list >/dev/null 2>&1 || retry add_from_dnf install 'dnf-command(versionlock)'
-  set -- --setopt=bootstrap-docker.skip_if_unavailable=0 install \
-    "docker-ce-$version" "docker-ce-cli-$version" containerd.io
+  set -- --setopt=bootstrap-docker.skip_if_unavailable=0 install "docker-ce-$version" "docker-ce-cli-$version"
+  retry limit_download dnf -q -y repoquery --repo=bootstrap-docker '--queryformat=%{version}\n' containerd.io
+  runtime=$(grep -m1 -Fx "$containerd" "$out") || :
+  keeps_containerd "$(rpm -q --qf '%{VERSION}' containerd.io)" || set -- "$@" "containerd.io${runtime:+-$runtime}"
   if download_from_dnf --repo=bootstrap-docker "$@" --downloadonly 8>&2 >/dev/null 2>&1 </dev/null 9>&-; then
     set -- --repo=bootstrap-docker "$@"
   fi

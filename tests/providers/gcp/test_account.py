@@ -108,7 +108,7 @@ def test_the_production_starter_is_refused_in_a_new_account_before_anything_is_c
     [
         ({"CPUS_ALL_REGIONS": 6}, {"count": 5}, "write `count: 3` for 'web'"),
         ({"INSTANCES": 5}, {"min": 1, "max": 9, "desired": 4}, "write `desired: 2` for 'web'"),
-        ({"IN_USE_ADDRESSES": 4}, {"count": 5, "public": True}, "write `count: 4` for 'web'"),
+        ({"IN_USE_ADDRESSES": 4}, {"count": 5, "public": True}, "needs 6 more; remove `public: true`"),
         ({"CPUS": 3}, {"count": 1}, "write `count: 1` for 'managers'"),
         ({"SSD_TOTAL_GB": 250}, {"count": 1, "disk": {"size": "300GiB"}}, "use fewer or smaller disks"),
     ],

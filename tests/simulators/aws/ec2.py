@@ -26,6 +26,7 @@ from moto.ec2.models.security_groups import SecurityGroupRule
 from moto.ec2.responses.elastic_ip_addresses import ElasticIPAddresses
 from moto.ec2.responses.general import General
 from moto.ec2.responses.instances import InstanceResponse
+from moto.ec2.responses.launch_templates import LaunchTemplates
 from moto.ec2.responses.monitoring import Monitoring
 from moto.ec2.responses.vpcs import VPCs
 from moto.ec2.utils import parse_user_data
@@ -206,6 +207,17 @@ def describe_templates(original: Any, self: Any, *args: Any, **given: Any) -> An
     for template in self.launch_templates.values():
         template.tags = template.get_tags()
     return original(self, *args, **given)
+
+
+@replaces(LaunchTemplates, "describe_launch_templates", closes="only 15 launch templates are listed")
+def list_all_templates(original: Any, self: Any) -> Any:
+    """moto's default for MaxResults is 15, and it returns no token for the rest."""
+    read_number = self._get_int_param
+    self._get_int_param = lambda name, default=None: read_number(name, None if name == "MaxResults" else default)
+    try:
+        return original(self)
+    finally:
+        del self._get_int_param
 
 
 @replaces(EC2Backend, "run_instances", closes="instances ignore most settings of their template")

@@ -89,6 +89,14 @@ def _template_tags(aws: Sketch, _: Cloud) -> None:
     assert aws.ec2.describe_launch_templates(LaunchTemplateNames=["tagged"])["LaunchTemplates"][0].get("Tags") == tags
 
 
+@gap("only 15 launch templates are listed")
+def _many_templates(aws: Sketch, _: Cloud) -> None:
+    data = aws.template()
+    for number in range(16):
+        aws.ec2.create_launch_template(LaunchTemplateName=f"pool-{number}", LaunchTemplateData=data)
+    assert len(aws.ec2.describe_launch_templates()["LaunchTemplates"]) >= 16
+
+
 @gap("an instance does not show its template version")
 def _version(aws: Sketch, _: Cloud) -> None:
     aws.group(1)

@@ -130,6 +130,9 @@ class StandInAgent(FakeRunner):
             return self.swarm.rotate(self.hostname, roles, float(options["--if-older-than"]))
         if verb == "data-disk":
             return {"problem": None, "writable": True, "growing": False}
+        if verb == "logs-state":
+            idle = {"failing_s": 0, "waiting_bytes": 0, "lost": None, "loss_causes": []}
+            return {"running": True, "error": "", "collect_error": "", **idle}
         return super()._do(verb, rest, document)
 
 

@@ -10,6 +10,7 @@ from datetime import datetime
 from bootstrap.clouds import or_none
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.errors import BootstrapError
+from bootstrap.model.cluster import MANAGERS, Pool
 from bootstrap.providers.images import BootImage
 
 MAX_SUGGESTIONS = 5  # machine types that an error proposes
@@ -60,6 +61,16 @@ class Catalogue:
         if (image_id, arch) not in self._images:
             self._images[image_id, arch] = self._describe_image(image_id, arch)
         return self._images[image_id, arch]
+
+    def image_of(self, pool: Pool) -> Image:
+        """Return the pool's `image`. An error about the image has the pool's key as its place."""
+        try:
+            return self.image(pool.image or "", pool.machines)
+        except BootstrapError as error:
+            if error.code in {"image_missing", "machine_mix"}:
+                block = MANAGERS if pool.name == MANAGERS else f"pools.{pool.name}"
+                error.where = f"{block} ({error.where})" if error.where else block
+            raise
 
     def architecture(self, machines: Sequence[str]) -> str:
         """Return x86_64 or arm64. All machines of a pool need the same, since they share one image."""

@@ -30,6 +30,7 @@ from bootstrap.agent.protocol.names import DATA_DEVICE, XEN_DATA_DEVICE
 from bootstrap.clouds.reads import read_all
 from bootstrap.errors import BootstrapError
 from bootstrap.inventory.providers import provider_named
+from bootstrap.inventory.providers.aws import fits_instance
 from bootstrap.inventory.rules.user_data import refuse_secrets
 from bootstrap.model.cluster import Cluster, Pool, Role
 from bootstrap.model.inventory_keys import (
@@ -144,6 +145,14 @@ class LaunchTemplate(Resource):
         """Return the differences between the two boot scripts, since `settings` is only a hash."""
         return () if self.settings == old.settings else self.compare(old.script)
 
+    def describe_new_address(self, old: Self | None) -> str | None:
+        if self.public and not (old and old.public):
+            return f"each new machine of {self.pool} gets an outgoing address of its own"
+        return None
+
+    def list_omitted_tags(self) -> Collection[str]:
+        return [name for name in self.context.tags if not fits_instance(name)]
+
     def describe_unapplied(self, old: Self) -> Iterable[tuple[str, str]]:
         """Return (message, fix) for a note if `public` changes, which reaches only new machines."""
         return describe_for_new_machines({"public": self.public != old.public})
@@ -223,7 +232,7 @@ def wanted_templates(
     known = existing_templates(context) if unchanged else []
     templates = []
     for pool in cluster.groups:
-        image = partial(catalogue.image, pool.image or "", pool.machines)
+        image = partial(catalogue.image_of, pool)
         template = _wanted_template(cluster, context, pool, image, scripts[pool.name], depends=depends)
         if pool.name not in unchanged or template not in known:
             _refuse_small_disk(pool, image())
@@ -345,7 +354,10 @@ def _template_data(
         },
         "Monitoring": {"Enabled": needs_monitoring(pool)},
         "PrivateDnsNameOptions": {"HostnameType": "resource-name"},
-        "TagSpecifications": [{"ResourceType": kind, "Tags": tags} for kind in ("instance", "volume")],
+        "TagSpecifications": [
+            {"ResourceType": "instance", "Tags": [tag for tag in tags if fits_instance(tag["Key"])]},
+            {"ResourceType": "volume", "Tags": tags},
+        ],
     }
 
 
@@ -464,8 +476,9 @@ def _read_script(data: Mapping[str, Any]) -> str:
 
 def _user_tags(data: Mapping[str, Any]) -> str:
     """Return the user's tags for the template's machines, as plans show them."""
-    specifications = data.get("TagSpecifications") or [{}]
-    tags = tags_of(specifications[0])
+    tags: dict[str, str] = {}
+    for specification in reversed(data.get("TagSpecifications") or ()):  # some are only on the volume
+        tags.update(tags_of(specification))
     return format_tags(
         {key: value for key, value in tags.items() if not key.startswith("bootstrap:") and key != "Name"}
     )

@@ -7,6 +7,7 @@ calls `create` or `delete` on the resources that differ. A resource's *key* is K
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -105,7 +106,7 @@ class SnapshotSchedule(Resource):
 
 def accepts_tag(name: str) -> bool:
     """Return whether Lifecycle Manager allows a tag of this name."""
-    return "@" not in name
+    return re.fullmatch(r"[a-zA-Z0-9+,./:;<=_-]+", name) is not None
 
 
 def _is_role_unknown(error: AwsError) -> bool:

@@ -114,6 +114,9 @@ class NatGateway(Ec2Resource):
         subnet = subnet_name(self.context.cluster, self.zone, public=True)
         return (f"subnet/{subnet}", f"internet-gateway/{self.context.cluster}")
 
+    def describe_new_address(self, old: NatGateway | None) -> str | None:
+        return None if old else f"the machines of zone {self.zone} get a new outgoing address, from a new NAT gateway"
+
     def create(self) -> None:
         """Create address and gateway and wait one or two minutes until they work.
 

@@ -42,10 +42,13 @@ class _Demand:
         return self.count * self.each.get(metric, 0) + self.data.get(metric, 0)
 
 
-def check_quota(cluster: Cluster, gcp: Gcp, present: Mapping[str, int], disks: Collection[str]) -> Iterator[Finding]:
+def check_quota(
+    cluster: Cluster, gcp: Gcp, present: Mapping[str, int], disks: Collection[str], skipped: Collection[str]
+) -> Iterator[Finding]:
     """Yield a finding for each known quota that the missing machines use.
 
-    `present` has the number of machines by pool, `disks` the names of the existing data disks.
+    `present` has the number of machines by pool, `disks` the names of the existing data disks. `skipped` has the
+    metrics that the network uses too, and whose check includes the machines.
     """
     missing = missing_machines(cluster, present)
     if not missing:
@@ -54,6 +57,7 @@ def check_quota(cluster: Cluster, gcp: Gcp, present: Mapping[str, int], disks: C
     quotas += [quota for quota in _read_quotas(gcp, f"projects/{gcp.project}") if quota["metric"] == GLOBAL_QUOTA]
     has_spot_quota = any(quota["metric"] == SPOT_QUOTA and quota["limit"] for quota in quotas)
     quotas = [quota for quota in quotas if quota["limit"] >= 0]  # a negative limit means none
+    quotas = [quota for quota in quotas if quota["metric"] not in skipped]
     demands = []
     for pool, count in missing:
         each = _needs(gcp, cluster, pool, separate=has_spot_quota and bool(pool.spot))

@@ -147,6 +147,11 @@ class InstanceTemplate(Resource):
         """Return what changes in the boot script."""
         return () if self.settings == old.settings else self.compare(old.script)
 
+    def describe_new_address(self, old: Self | None) -> str | None:
+        if self.public and not (old and old.public):
+            return f"each new machine of {self.pool} gets an outgoing address of its own"
+        return None
+
     def describe_unapplied(self, old: Self) -> Iterable[tuple[str, str]]:
         """Return (what, advice) for changes that reach only new machines."""
         return describe_for_new_machines({"public": self.public != old.public, "spot": self.spot != old.spot})

@@ -43,9 +43,7 @@ def check_network_quotas(
     cluster: Cluster, context: GcpContext, list_instances: Callable[[], Iterable[Instance]]
 ) -> Iterator[Finding]:
     """Yield a finding for each quota of which the cluster needs more. Raises GcpError."""
-    wanted = [*wanted_network(cluster, context), *wanted_balancer(cluster, context)]
-    present = {resource.key for resource in (*existing_network(context), *existing_balancer(cluster, context))}
-    missing = Counter(resource.kind for resource in wanted if resource.key not in present)
+    missing = _count_missing(cluster, context)
     for quota in _QUOTAS:
         amount = sum(missing[kind] for kind in quota.kinds)
         if not amount:
@@ -53,6 +51,19 @@ def check_network_quotas(
         public = _count_public_machines(cluster, list_instances()) if quota.metric == "IN_USE_ADDRESSES" else 0
         alternative = _advise_addresses(missing, public) if quota.is_regional else NO_NETWORK_HINT
         yield from _check(context.gcp, quota, amount + public, alternative)
+
+
+def list_checked_metrics(cluster: Cluster, context: GcpContext) -> set[str]:
+    """Return the quotas that `check_network_quotas` checks, together with what the missing machines use of them."""
+    missing = _count_missing(cluster, context)
+    return {quota.metric for quota in _QUOTAS if any(missing[kind] for kind in quota.kinds)}
+
+
+def _count_missing(cluster: Cluster, context: GcpContext) -> Counter[str]:
+    """Count the parts of the network and of the load balancer that do not exist yet, by kind."""
+    wanted = [*wanted_network(cluster, context), *wanted_balancer(cluster, context)]
+    present = {resource.key for resource in (*existing_network(context), *existing_balancer(cluster, context))}
+    return Counter(resource.kind for resource in wanted if resource.key not in present)
 
 
 def _advise_addresses(missing: Counter[str], public_machines: int) -> str:

@@ -94,6 +94,9 @@ class Router(Resource):
     def after(self) -> tuple[str, ...]:
         return (f"subnetwork/{self.context.cluster}",)
 
+    def describe_new_address(self, old: Self | None) -> str | None:
+        return None if old and old.nat else "the private machines get a new outgoing address, from Cloud NAT"
+
     def create(self) -> None:
         network = network_url(self.context.gcp.project, self.context.cluster)
         resource: dict[str, Any] = {"name": self.name, "network": network, "nats": [NAT]}

@@ -4,8 +4,9 @@
 # run_apt_install download_from_dnf run_dnf_install add_from_apt add_from_dnf is_installed add_packages
 # add_system_packages place_hooks drop_old_hooks add_agent take_from_bucket place_settings has_agent checksum_of
 # restart_ssm_agent add_units place_agent_units reload_systemd enable_units is_enabled start_unit complete_installation
-# ensure_engine add_engine take_from_apt version_in_apt take_from_dnf run_versionlock fetch_key keys_in hold_engine
-# remember_engine config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash fetching_program (call)
+# ensure_engine add_engine take_from_apt keeps_containerd version_in_apt take_from_dnf run_versionlock fetch_key keys_in
+# hold_engine remember_engine config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash
+# fetching_program (call)
 
 place_settings() {
   put 0600 /etc/bootstrap/agent.json '{
@@ -73,7 +74,10 @@ END_OF_SOURCE
   for other in docker.io docker-cli docker-compose docker-compose-v2 docker-doc podman-docker containerd runc; do
     ! is_installed "$other" || set -- "$@" "$other-"
   done
-  set -- "docker-ce=$exact" "docker-ce-cli=$exact" containerd.io "$@"
+  runtime=$(apt-cache madison containerd.io | grep -om1 " $containerd-[^ ]*") || :
+  keeps_containerd "$(dpkg-query -W -f='${Version}' containerd.io 2>/dev/null)" ||
+    set -- "containerd.io${runtime:+=${runtime# }}" "$@"
+  set -- "docker-ce=$exact" "docker-ce-cli=$exact" "$@"
   # shellcheck disable=SC2086
   if apt-get -s $only install --no-install-recommends -- "$@" >/dev/null 2>&1; then
     retry run_apt_install $only --no-install-recommends -- "$@"
@@ -111,8 +115,10 @@ END_OF_SOURCE
     ! is_installed "$other" || retry dnf -q -y remove "$other"
   done
   run_versionlock list >/dev/null 2>&1 || retry add_from_dnf install 'dnf-command(versionlock)'
-  set -- --setopt=bootstrap-docker.skip_if_unavailable=0 install \
-    "docker-ce-$version" "docker-ce-cli-$version" containerd.io
+  set -- --setopt=bootstrap-docker.skip_if_unavailable=0 install "docker-ce-$version" "docker-ce-cli-$version"
+  retry limit_download dnf -q -y repoquery --repo=bootstrap-docker '--queryformat=%{version}\n' containerd.io
+  runtime=$(grep -m1 -Fx "$containerd" "$out") || :
+  keeps_containerd "$(rpm -q --qf '%{VERSION}' containerd.io)" || set -- "$@" "containerd.io${runtime:+-$runtime}"
   if download_from_dnf --repo=bootstrap-docker "$@" --downloadonly 8>&2 >/dev/null 2>&1 </dev/null 9>&-; then
     set -- --repo=bootstrap-docker "$@"
   fi

@@ -4,8 +4,8 @@
 # run_apt_install download_from_dnf run_dnf_install add_from_apt add_from_dnf is_installed add_packages
 # add_system_packages place_hooks drop_old_hooks add_agent take_from_bucket place_settings has_agent checksum_of
 # add_units place_agent_units reload_systemd enable_units is_enabled start_unit complete_installation ensure_engine
-# add_engine take_from_apt version_in_apt take_from_dnf run_versionlock fetch_key keys_in hold_engine remember_engine
-# config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash fetching_program (call)
+# add_engine take_from_apt keeps_containerd version_in_apt take_from_dnf run_versionlock fetch_key keys_in hold_engine
+# remember_engine config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash fetching_program (call)
 
 # Install the agent, the program that talks to the Docker engine.
 add_agent() {

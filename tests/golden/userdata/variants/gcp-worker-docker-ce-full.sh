@@ -5,8 +5,8 @@
 # add_system_packages place_hooks drop_old_hooks run_pre_docker_hooks authorize_keys use_proxies apply_sysctls
 # configure_clock add_agent take_from_bucket load_attachment place_settings has_agent checksum_of add_units
 # place_agent_units reload_systemd enable_units is_enabled start_unit complete_installation ensure_engine add_engine
-# take_from_apt version_in_apt take_from_dnf run_versionlock fetch_key keys_in hold_engine remember_engine
-# config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash fetching_program (call)
+# take_from_apt keeps_containerd version_in_apt take_from_dnf run_versionlock fetch_key keys_in hold_engine
+# remember_engine config_of_engine run_boot_unit bring_up_engine start_engine main carried_hash fetching_program (call)
 
 # Install the agent, the program that talks to the Docker engine.
 add_agent() {
