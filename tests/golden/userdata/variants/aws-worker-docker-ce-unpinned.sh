@@ -116,7 +116,7 @@ END_OF_SOURCE
   done
   run_versionlock list >/dev/null 2>&1 || retry add_from_dnf install 'dnf-command(versionlock)'
   set -- --setopt=bootstrap-docker.skip_if_unavailable=0 install "docker-ce-$version" "docker-ce-cli-$version"
-  retry limit_download dnf -q -y repoquery --repo=bootstrap-docker '--queryformat=%{version}\n' containerd.io
+  retry limit_download dnf -q -y repoquery --repo=bootstrap-docker containerd.io '--queryformat=%{version}\n'
   runtime=$(grep -m1 -Fx "$containerd" "$out") || :
   keeps_containerd "$(rpm -q --qf '%{VERSION}' containerd.io)" || set -- "$@" "containerd.io${runtime:+-$runtime}"
   if download_from_dnf --repo=bootstrap-docker "$@" --downloadonly 8>&2 >/dev/null 2>&1 </dev/null 9>&-; then
