@@ -23,6 +23,7 @@ def project() -> Iterator[Project]:
             "NETWORKS": 50,
             "ROUTERS": 50,
             "STATIC_ADDRESSES": 50,
+            "IN_USE_ADDRESSES": 50,
         }
         yield Project(gcp)
         assert gcp.violations == []

@@ -64,7 +64,7 @@ def find_users(context: AwsContext, by: str, value: str, *, only_public: bool = 
     interfaces = _list(context, _INTERFACES, by, value)
     if only_public:
         interfaces = [raw for raw in interfaces if (raw.get("Association") or {}).get("PublicIp")]
-    gateways = {}
+    gateways: dict[str, str] = {}
     for vpc in {raw["VpcId"] for raw in interfaces}:
         gateways.update(_list_gateways(context, vpc))
     names = []
