@@ -36,7 +36,7 @@ from bootstrap.inventory.diagnostics import (
 from bootstrap.inventory.draft import Draft
 from bootstrap.inventory.files import check_files
 from bootstrap.inventory.parse import parse
-from bootstrap.inventory.providers import TABLE, provider_named
+from bootstrap.inventory.providers import NAMES, TABLE, provider_named
 from bootstrap.inventory.redaction import scrub
 from bootstrap.inventory.rules.backup import check_backup, check_backup_keys, check_copies
 from bootstrap.inventory.rules.cleanup import check_cleanup
@@ -299,7 +299,7 @@ def _evaluate(report: Report, environ: Mapping[str, str]) -> tuple[Substituted, 
 
     Returns the substituted values that can hold a secret.
     """
-    evaluation = Evaluation(environ)
+    evaluation = Evaluation(environ, NAMES)
     evaluation.walk(report.root)
     flaws = list(evaluation.flaws)
     for loc, kind in evaluation.ambiguous_texts:  # such as an unquoted `no`, which YAML 1.1 reads as a boolean

@@ -32,7 +32,6 @@ _LEADING_ZERO = re.compile(r"[-+]?0[0-9]+")
 _VARIABLE = re.compile(r"\$\$\{|\$\{([^}]*)(\}?)")
 _REFERENCE = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)(?::-(.*))?", re.DOTALL)
 _WITHOUT_BRACES = re.compile(r"\$([A-Z_][A-Z0-9_]*)")  # lower case is usual for variables of nginx and others
-_TAGS_DEPTH = {"aws": 1, "gcp": 1, "managers": 1, "pools": 2}  # keys before `tags`, by the first one
 _MAX_DIGITS = 30  # more than any valid number has; int() raises an error for more than 4,300 digits
 
 SECRET_HINT = "use a reference (env, file, command, ssm, gsm) or a docker secret"  # noqa: S105 - not a secret
@@ -57,6 +56,7 @@ class Evaluation:
     """
 
     environ: Mapping[str, str]
+    providers: tuple[str, ...]  # the keys of their blocks
     flaws: list[Flaw] = field(default_factory=list)
     warnings: dict[int, Flaw] = field(default_factory=dict)
     ambiguous_texts: list[tuple[Loc, str]] = field(default_factory=list)
@@ -88,7 +88,7 @@ class Evaluation:
             flaw = Flaw("W063", loc, f"{quoted(node.text)} is not replaced", advise_on_variable(loc, name[1]))
             if is_secret_source(loc) or id(node) not in self.warnings:
                 self.warnings[id(node)] = flaw
-        if _has_type(node, loc) and (kind := yaml_1_1_type(node.text)):
+        if self._has_type(node, loc) and (kind := yaml_1_1_type(node.text)):
             self.ambiguous_texts.append((loc, kind))
 
     def _mark_secret(self, node: Scalar, loc: Loc) -> None:
@@ -114,14 +114,13 @@ class Evaluation:
             raise InvalidValue("E051", "this looks like a secret, which an inventory must not contain", SECRET_HINT)
         if match := UNSEEN.search(text):
             raise InvalidValue("E004", f"control character U+{ord(match[0]):04X}", "remove it")
-        return parse_scalar(text) if _has_type(node, loc) else text
+        return parse_scalar(text) if self._has_type(node, loc) else text
 
-
-def _has_type(node: Scalar, loc: Loc) -> bool:
-    """Return whether YAML's rules give the scalar its type. The value of a tag is the text as written, such as 0471."""
-    block = loc[_TAGS_DEPTH.get(str(loc[0]), 0) :]
-    is_tag = len(block) == 2 and block[0] == "tags" and node.text not in _NULL
-    return node.plain and not node.substituted and not is_tag
+    def _has_type(self, node: Scalar, loc: Loc) -> bool:
+        """Return whether YAML's rules give the scalar its type. A tag's value is the text as written, such as 0471."""
+        depth = {**dict.fromkeys(self.providers, 1), "managers": 1, "pools": 2}.get(str(loc[0]), 0)  # of `tags`
+        is_tag = loc[depth:-1] == ("tags",) and node.text not in _NULL
+        return node.plain and not node.substituted and not is_tag
 
 
 def _may_hold_secrets(loc: Loc) -> bool:
