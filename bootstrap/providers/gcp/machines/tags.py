@@ -56,6 +56,7 @@ _NO_TAGS_HINT = (
     "if the project cannot have tags, write `upkeep: {repair: off}`, and give each pool with `autoscale: {tasks: true}` "
     "a `count` or `autoscale: {cpu: 60}` instead"
 )
+_LOGGING_IN = "compute.instances.setMetadata"
 _CREATING = {f"resourcemanager.{kind}.create" for kind in ("tagKeys", "tagValues", "tagValueBindings")}
 
 
@@ -144,10 +145,14 @@ class Tag(Resource):
 
 
 def drop_ungrantable_repairs(cluster: Cluster, context: GcpContext, control: Control | None) -> Cluster:
-    """Return the cluster without repairs if only they need a new tag, and the user may not create one."""
+    """Return the cluster without repairs if only they need a new tag, and the user may not create one.
+
+    A user who may not even log in to the machines only reviews plans, and gets the plan of an operator.
+    """
     if not cluster.repairs or cluster.resizes_pools or _changes_groups(control):
         return cluster
-    if held_permissions(context.gcp, _CREATING) >= _CREATING:
+    held = held_permissions(context.gcp, {*_CREATING, _LOGGING_IN})
+    if held >= _CREATING or _LOGGING_IN not in held:
         return cluster
     context.warn(
         f"repairs stay off, because you lack {' and '.join(TAG_ROLES)}; grant them, or write `upkeep: {{repair: off}}`"
