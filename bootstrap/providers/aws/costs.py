@@ -18,7 +18,7 @@ from bootstrap.providers.aws.network.load_balancer import LoadBalancer
 from bootstrap.providers.aws.network.routes import NatGateway, VpcEndpoint
 from bootstrap.providers.aws.state.secrets import Key
 from bootstrap.providers.costs import Estimate
-from bootstrap.providers.disks import Disk
+from bootstrap.providers.disks import Disk, PurgedDisk
 from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools
 
 
@@ -76,6 +76,8 @@ def _count_resource(estimate: Estimate, resource: Resource) -> None:
         estimate.count("public-address", len(resource.subnets))
     elif isinstance(resource, VpcEndpoint):  # the one for S3 has routes in place of subnets, and is free
         estimate.count("vpc-endpoint", len(resource.subnets))
+    elif isinstance(resource, PurgedDisk) and resource.disk:
+        estimate.count(resource.disk.type, resource.disk.size)
     elif isinstance(resource, Key):
         estimate.count("kms-key", 1)
     elif isinstance(resource, ScalingGroup) and resource.cpu:  # an alarm for each direction in which it scales

@@ -11,7 +11,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.costs import Estimate
-from bootstrap.providers.disks import Disk
+from bootstrap.providers.disks import Disk, PurgedDisk
 from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.gcp.context import settings_of
 from bootstrap.providers.gcp.machines.groups import InstanceGroup
@@ -40,6 +40,8 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
             _count_nat(estimate, cluster)
         elif isinstance(resource, Address):  # it is free while the load balancer uses it
             estimate.count("load-balancer", 1)
+        elif isinstance(resource, PurgedDisk) and resource.disk:
+            estimate.count(resource.disk.type, resource.disk.size)
         elif isinstance(resource, Secret):
             estimate.count("secret-version", VERSIONS_PER_SECRET)
     for pool in cluster.groups:

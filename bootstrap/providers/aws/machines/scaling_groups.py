@@ -22,7 +22,7 @@ from bootstrap.model.inventory_keys import (
     GROUP_KEYS,
     InventoryKey,
 )
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.model.units import spell_duration
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import DISK, AwsContext
@@ -75,6 +75,7 @@ class ScalingGroup(Resource):
     """
 
     kind: ClassVar[str] = "auto-scaling-group"
+    stage: ClassVar[Stage] = Stage.MACHINES
     affects_cost: ClassVar[bool] = True
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         **GROUP_KEYS,
@@ -262,7 +263,7 @@ class ScalingGroup(Resource):
         """Give an existing group at least this size. Until its next update, the CPU target cannot shrink it."""
         self._api.set_cpu_target(CpuTarget(self.cpu, only_adds=bool(self.cpu)), before=self._cpu_target)
         size = max(size, group_sizes(self.context).get(self.name, 0))
-        self._api.call("update_auto_scaling_group", MaxSize=max(self.maximum, size), DesiredCapacity=size)
+        self._api.resize(MaxSize=max(self.maximum, size), DesiredCapacity=size)
 
     def delete(self) -> None:
         """Delete the group with its machines, and wait until it is gone.

@@ -16,10 +16,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, ClassVar
 
 from bootstrap.errors import BootstrapError
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.aws.context import (
     ADDRESSES,
     DEAD_STATES,
@@ -40,6 +41,7 @@ from bootstrap.providers.aws.context import (
     names_by_id,
     resource_name,
 )
+from bootstrap.providers.aws.network.blockers import delete_unless_blocked, find_users
 from bootstrap.providers.aws.network.resource import Ec2Resource
 from bootstrap.providers.aws.network.vpc import own_vpc_id, subnet_name
 
@@ -83,9 +85,9 @@ class InternetGateway(Ec2Resource):
         for raw in self._found():
             gateway = raw["InternetGatewayId"]
             for vpc in raw["Attachments"]:
-                delete_when_unused(
-                    self.context, "detach_internet_gateway", InternetGatewayId=gateway, VpcId=vpc["VpcId"]
-                )
+                find = partial(find_users, self.context, "vpc-id", vpc["VpcId"], only_public=True)
+                params = {"InternetGatewayId": gateway, "VpcId": vpc["VpcId"]}
+                delete_unless_blocked(self.context, self.key, find, "detach_internet_gateway", **params)
             delete_when_unused(self.context, "delete_internet_gateway", InternetGatewayId=gateway)
 
     def _found(self) -> list[dict[str, Any]]:
@@ -98,6 +100,7 @@ class NatGateway(Ec2Resource):
     """The internet access of one zone's private machines, with its elastic IP. `ready`: both exist and work."""
 
     kind: ClassVar[str] = "nat-gateway"
+    stage: ClassVar[Stage] = Stage.BILLED
     affects_cost: ClassVar[bool] = True
     ec2_type = NAT_GATEWAYS
 
@@ -109,6 +112,9 @@ class NatGateway(Ec2Resource):
         """Its subnet, and the internet gateway, which it needs when it is created."""
         subnet = subnet_name(self.context.cluster, self.zone, public=True)
         return (f"subnet/{subnet}", f"internet-gateway/{self.context.cluster}")
+
+    def describe_new_address(self, old: NatGateway | None) -> str | None:
+        return None if old else f"the machines of zone {self.zone} get a new outgoing address, from a new NAT gateway"
 
     def create(self) -> None:
         """Create address and gateway and wait one or two minutes until they work.
@@ -202,7 +208,9 @@ class RouteTable(Ec2Resource):
                     delete_when_unused(
                         self.context, "disassociate_route_table", AssociationId=link["RouteTableAssociationId"]
                     )
-            delete_when_unused(self.context, "delete_route_table", RouteTableId=table["RouteTableId"])
+            foreign = [f"subnet {subnet}" for subnet in _subnets(table) if subnet not in cluster_subnets]
+            table_id = table["RouteTableId"]
+            delete_unless_blocked(self.context, self.key, foreign.copy, "delete_route_table", RouteTableId=table_id)
 
     def _set_default_route(self, table: Mapping[str, Any]) -> None:
         route = {"RouteTableId": table["RouteTableId"], "DestinationCidrBlock": ANYWHERE}
@@ -270,6 +278,7 @@ class VpcEndpoint(Ec2Resource):
     """The endpoint of one service: routes in `tables`, or an address in each of `subnets`, protected by `groups`."""
 
     kind: ClassVar[str] = "vpc-endpoint"
+    stage: ClassVar[Stage] = Stage.BILLED
     affects_cost: ClassVar[bool] = True
     ec2_type = ENDPOINTS
 

@@ -75,6 +75,11 @@ ADMINISTRATION = (
 PLACEHOLDER = "none"  # the value of a parameter's first version
 TAKEN = "ParameterAlreadyExists"
 
+_BYPASS_DENIED_HINT = (
+    "a policy forbids skipping KMS's lockout check, which you need without kms:PutKeyPolicy on all keys; "
+    "run the first `up` as an administrator, or set your own key in `aws.kms_key`"
+)
+
 
 @dataclass(frozen=True)
 class Key(Resource):
@@ -110,7 +115,8 @@ class Key(Resource):
         self._check_alias(existing)
         key = existing or self._create_key()
         if existing:
-            self._await_tags(key, partial(self._set, "put_key_policy", KeyId=key, PolicyName="default", **self._policy))
+            put = partial(self._set, "put_key_policy", KeyId=key, PolicyName="default")
+            self._await_tags(key, partial(self._write_policy, put))
         self.context.retry(partial(self._set_alias, key), _is_alias_late, pause=POLL_INTERVAL)
         self._set("enable_key_rotation", KeyId=key)
 
@@ -162,18 +168,29 @@ class Key(Resource):
         tags = [{"TagKey": tag["Key"], "TagValue": tag["Value"]} for tag in self.context.new_tags(self.name)]
         what = f"Secrets of the swarm {self.context.cluster}"
         find = partial(find_keys, self.context, self.name)
-        answer = self.context.aws.call("kms", "create_key", is_done=find, Description=what, Tags=tags, **self._policy)
+        create = partial(self.context.aws.call, "kms", "create_key", is_done=find, Description=what, Tags=tags)
+        answer = self._write_policy(create)
         return str(answer["KeyMetadata"]["KeyId"] if answer else self.context.wait_for(self.key, find)[0])
 
-    @property
-    def _policy(self) -> dict[str, Any]:
-        """Arguments for the key policy.
+    def _write_policy(self, call: Callable[..., Any]) -> Any:
+        """Return the answer of `call` with the key policy. KMS's lockout check is skipped only if it has failed.
 
         KMS refuses a policy under which the caller could not change it later. `bootstrap iam` allows that change only
         for keys with the cluster's tag, which a new key does not have yet. The check can be skipped safely, since the
-        policy allows the account to change it.
+        policy allows the account to change it. But some organizations deny each call that skips it.
         """
-        return {"Policy": json.dumps(self.policy_document), "BypassPolicyLockoutSafetyCheck": True}
+        policy = json.dumps(self.policy_document)
+        try:
+            return call(Policy=policy)
+        except AwsError as error:
+            if error.reason != "MalformedPolicyDocumentException":
+                raise
+        try:
+            return call(Policy=policy, BypassPolicyLockoutSafetyCheck=True)
+        except AwsError as error:
+            if error.code == "aws_denied":
+                error.fix = _BYPASS_DENIED_HINT
+            raise
 
     def _set(self, operation: str, **params: Any) -> None:
         """Call KMS, and repeat the call until KMS knows the new key."""

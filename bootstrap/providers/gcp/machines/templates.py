@@ -31,7 +31,7 @@ from bootstrap.model.inventory_keys import (
     InventoryKey,
 )
 from bootstrap.model.naming import fit, short_hash
-from bootstrap.model.resource import FieldChange, Resource
+from bootstrap.model.resource import FieldChange, Resource, Stage
 from bootstrap.providers.agent_files import BootFiles
 from bootstrap.providers.fleet import (
     describe_for_new_machines,
@@ -81,6 +81,7 @@ class InstanceTemplate(Resource):
     """
 
     kind: ClassVar[str] = "instance-template"
+    stage: ClassVar[Stage] = Stage.TEMPLATE
     affects_cost: ClassVar[bool] = True
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         **TEMPLATE_KEYS,
@@ -145,6 +146,11 @@ class InstanceTemplate(Resource):
     def details(self, old: Self) -> tuple[FieldChange, ...]:
         """Return what changes in the boot script."""
         return () if self.settings == old.settings else self.compare(old.script)
+
+    def describe_new_address(self, old: Self | None) -> str | None:
+        if self.public and not (old and old.public):
+            return f"each new machine of {self.pool} gets an outgoing address of its own"
+        return None
 
     def describe_unapplied(self, old: Self) -> Iterable[tuple[str, str]]:
         """Return (what, advice) for changes that reach only new machines."""
