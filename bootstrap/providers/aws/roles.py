@@ -39,8 +39,8 @@ from bootstrap.providers.aws.policies import (
 )
 
 POLICY_NAME = "bootstrap"  # name of a role's inline policy; other attached policies are not changed
-# IAM's errors for a repeated call. LimitExceeded means that the profile already has a role.
 PROPAGATION_TIMEOUT = 120.0  # seconds until all of IAM knows a change
+# IAM's errors for a repeated call. LimitExceeded means that the profile already has a role.
 ALREADY_DONE = frozenset({"EntityAlreadyExists", "LimitExceeded"})
 
 
