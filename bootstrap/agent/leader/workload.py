@@ -16,7 +16,7 @@ from bootstrap.agent.protocol.constraints import holds, read_facts
 from bootstrap.agent.protocol.names import LABEL_POOL
 from bootstrap.agent.stacks.mounts import keeps_data
 from bootstrap.agent.stacks.stopped import is_stopped, without_stop
-from bootstrap.agent.stacks.transitions import SPREAD, read_transition
+from bootstrap.agent.stacks.transitions import SPREAD, as_deployed, read_transition
 from bootstrap.agent.swarm.services import Service
 from bootstrap.agent.swarm.specs import Template, list_host_ports
 from bootstrap.agent.swarm.tasks import Task, query_tasks
@@ -175,7 +175,7 @@ class State(NamedTuple):
     everywhere: list[Need]  # of the global services
     names: dict[str, str]  # of the services, by ID
     blocked: dict[str, str]  # by name: services whose tasks wait for something that no new machine has, with the reason
-    # (node, need) for each further task of one replica. A `start-first` update needs this room only for a moment.
+    # (node, need) for each task beyond one for each replica. Updates and spreading need this room only for a moment.
     doubled: Sequence[tuple[str, Need]] = ()
 
 
@@ -199,8 +199,7 @@ def read_state(nodes: Iterable[Any], tasks: Iterable[Task], services: Iterable[S
         if is_stopped(service.spec) and keeps_data(service.template):
             need = read_service_need(service._replace(spec=without_stop(service.spec)))
             state.occupied.update(node for node, room in rooms.items() if room.suits(need))
-    replicas: set[tuple[str, int]] = set()
-    doubled = []
+    placed = []
     for task in tasks:
         if task.has_ended:  # the ended tasks of jobs stay listed
             continue
@@ -208,10 +207,24 @@ def read_state(nodes: Iterable[Any], tasks: Iterable[Task], services: Iterable[S
         need = _read_need(key, task.template, ports.get(key, ()))
         _add_task(state, task, need, services_by_id.get(key))
         if task.slot and task.node_id in rooms:
-            if (key, task.slot) in replicas:
-                doubled.append((task.node_id, need))
-            replicas.add((key, task.slot))
-    return state._replace(doubled=doubled)
+            placed.append((task, need))
+    return state._replace(doubled=_list_doubled(placed, services_by_id))
+
+
+def _list_doubled(placed: Iterable[tuple[Task, Need]], services: Mapping[str, Service]) -> list[tuple[str, Need]]:
+    """Return (node, need) for each second task of a replica, and for each replica that spreading has added."""
+    doubled = []
+    by_service: dict[str, dict[int, tuple[str, Need]]] = {}  # the first task of each slot
+    for task, need in placed:
+        slots = by_service.setdefault(task.service_id, {})
+        if task.slot in slots:
+            doubled.append((task.node_id, need))
+        else:
+            slots[task.slot] = (task.node_id, need)
+    for key, slots in by_service.items():
+        if key in services and services[key].mode == "Replicated":
+            doubled += [slots[slot] for slot in sorted(slots)[as_deployed(services[key]).replicas :]]
+    return doubled
 
 
 def _add_task(state: State, task: Task, need: Need, service: Service | None) -> None:

@@ -6,15 +6,17 @@ from bootstrap.agent.leader.capacity import grow
 from bootstrap.agent.leader.headroom import list_placeholders
 from bootstrap.agent.leader.spare import choose_fitting, find_spare
 from bootstrap.agent.protocol.names import LABEL_POOL
+from bootstrap.agent.stacks.transitions import SPREAD, Transition, with_replicas, with_transition
 from tests.agent.leader.test_capacity import LABELS, node, pool, read_state, service, tasks
 
 
-def describe(nodes, running, spare="1", **more):
+def describe(nodes, running, spare="1", scaled=None, **more):
     """Return the state, and the pool with its placeholders. The node `other` belongs to another pool."""
     listed = [node(f"n{number}") for number in range(1, nodes + 1)]
     for raw in listed:
         raw["Spec"]["Labels"][LABEL_POOL] = "web"
-    state = read_state([*listed, node("other", memory=0.9)], running, [service("web"), service("db"), service("job")])
+    services = [scaled or service("web"), service("db"), service("job")]
+    state = read_state([*listed, node("other", memory=0.9)], running, services)
     web = pool(size=nodes)._replace(facts={**LABELS, f"node.labels.{LABEL_POOL}": "web"})._replace(**more)
     needs = {need.service: need._replace(constraints=()) for load in state.movable.values() for need in load}
     needs.pop("JOB", None)
@@ -79,10 +81,16 @@ def test_the_room_is_kept_after_a_change_of_the_machine_type():
     assert find_size(2, on_each(2, "web", 4, memory=1), resources=None) == 3
 
 
-@pytest.mark.parametrize(("slots", "size"), [((1, 2, 2), 2), ((1, 2, 3), 3)])
-def test_the_second_task_of_a_replica_during_a_release_starts_no_machine(slots, size):
+@pytest.mark.parametrize(
+    ("slots", "replicas", "extra", "size"), [((1, 2, 2), 2, 0, 2), ((1, 2, 3), 2, 1, 2), ((1, 2, 3), 3, 0, 3)]
+)
+def test_a_task_that_a_release_or_spreading_adds_for_a_moment_starts_no_machine(slots, replicas, extra, size):
     running = [{**tasks("web", 1, on, memory=2)[0], "Slot": slot} for slot, on in zip(slots, ("n1", "n2", "n1"))]
-    assert find_size(2, running) == size
+    spec = with_replicas(service("web")["Spec"], replicas)
+    if extra:
+        spec = with_transition(spec, Transition(SPREAD, {}, extra=extra, applied=True, replicas=replicas))
+
+    assert find_size(2, running, scaled={"ID": "WEB", "Spec": spec}) == size
 
 
 @pytest.mark.parametrize(("busy", "count"), [(0, 0), (2, 4), (4, 1), (4, 2)])
