@@ -13,7 +13,7 @@ calls of `empty` read in one round.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Set
+from collections.abc import Set
 from typing import NamedTuple
 
 from bootstrap.agent.context import Context
@@ -27,7 +27,7 @@ from .abandoned import AbandonedNodes
 from .drain_turns import DrainTurns
 from .emptying import LABEL_TTL, Emptying
 from .snapshot import Snapshot
-from .spreading import Balancing
+from .spreading import Balancing, Unused
 
 # Up to _FEW_NODES reclaimed nodes can be drained in time if all drains begin at the last moment. If there are more,
 # their drains begin earlier, by _DRAIN_COST seconds for each reclaimed node.
@@ -145,7 +145,7 @@ class Placement:
             self._delete_due = now + _DELETE_INTERVAL
             previous.delete_unused(self._context)
 
-    def spread(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> None:
-        """Begin transitions that spread tasks. `spare` are the IDs of the nodes that scaling will remove."""
-        if self._balancing.run(control, all_nodes, machines, spare):
+    def spread(self, control: Control, all_nodes: list[Node], machines: Machines, unused: Unused) -> None:
+        """Begin transitions that spread tasks."""
+        if self._balancing.run(control, all_nodes, machines, unused):
             self._transitions = rescheduling.list_transitions(self._context.engine)

@@ -10,7 +10,7 @@ the agent.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Callable, NamedTuple
 
@@ -38,6 +38,7 @@ from .renewals import Renewals
 from .repair_permission import RepairPermission
 from .repairs import Repairs
 from .round_schedule import RoundSchedule
+from .spreading import Unused
 from .stranded import Stranded
 
 if TYPE_CHECKING:
@@ -243,10 +244,8 @@ class Rounds:
 
     def _spread(self, control: Control, all_nodes: list[Node], machines: Machines) -> None:
         """Even out the tasks of services over the nodes, in the pools that ask for that."""
-        removable: Collection[str] = ()
-        if self._scaling and has_scaled_pools(control):
-            removable = self._scaling.removable
-        self._placement.spread(control, all_nodes, machines, removable)
+        unused = self._scaling.unused if self._scaling and has_scaled_pools(control) else Unused()
+        self._placement.spread(control, all_nodes, machines, unused)
 
 
 def has_scaled_pools(control: Control) -> bool:

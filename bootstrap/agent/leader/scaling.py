@@ -45,6 +45,7 @@ from .scaling_round import Round, find_candidates, list_leaving, list_resized
 from .schedules import Schedules, Swarm, with_present_limits
 from .shortages import Shortages, add_kept_tasks
 from .shrinking import Shrinking
+from .spreading import Unused
 from .unjoined import MAX_ROUND_GAP, Unjoined
 from .unpinned_data import find_holders, has_last_copy
 from .workload import State
@@ -69,9 +70,8 @@ class Scaling:
         self._schedules = Schedules(context, self._decisions, self._resizer)
 
     @property
-    def removable(self) -> set[str]:
-        """The IDs of the nodes that are removed if they stay idle."""
-        return self._shrinking.removable
+    def unused(self) -> Unused:
+        return Unused(self._shrinking.removable, self._shrinking.placeholders)
 
     def run(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> bool:
         """Run one round. Returns whether the cloud now terminates idle nodes, which are drained next.

@@ -49,6 +49,7 @@ class Shrinking:
         self._resizer = resizer
         self._spare_since: dict[str, float] = {}  # node ID -> since when the node is not needed
         self.removable: set[str] = set()  # IDs of the nodes that are removed if they stay idle
+        self.placeholders: Mapping[Need, int] = {}  # of all pools
 
     def forget(self) -> None:
         self._spare_since = {}
@@ -65,6 +66,7 @@ class Shrinking:
         state = state._replace(rooms={key: room for key, room in state.rooms.items() if key in view.staying})
         state.occupied.update(_list_irreplaceable(state))
         placeholders = {need: count for pool in pools for need, count in pool.placeholders.items()}
+        self.placeholders = placeholders
         changing = {*view.leaving.values(), *_find_reach(state, view.leaving)}  # pools whose tasks or room are in flux
         task_counts = self._update_spare(view, state, surplus, placeholders, changing=changing, now=now)
         empty = {key for key, count in task_counts.items() if not count}

@@ -150,7 +150,7 @@ def choose_fitting(
     The result is the first of these that fits: the whole `batch`, its first half, its first quarter and so on, and then
     each of the first `others` alone. The `idle` nodes get no tasks, because they will be removed too.
     """
-    lacking = _count_unplaced(placeholders, [room for node, room in state.rooms.items() if node not in idle])
+    lacking = count_unplaced(placeholders, [room for node, room in state.rooms.items() if node not in idle])
     choices = []
     while batch:
         choices.append(batch)
@@ -167,7 +167,7 @@ def choose_fitting(
     return []
 
 
-def _count_unplaced(placeholders: Mapping[Need, int], rooms: Sequence[Room]) -> int:
+def count_unplaced(placeholders: Mapping[Need, int], rooms: Sequence[Room]) -> int:
     """Return how many of the placeholders find no room on these nodes."""
     packing = Packing([room.copy() for room in rooms if any(map(room.suits, placeholders))])
     return sum(packing.place(need, count) for need, count in placeholders.items())
@@ -194,7 +194,7 @@ def _fit_in_any_order(
             placed.append((rooms[index], need))
             if rooms[index].fits(need, 1):
                 heapq.heappush(with_room, (rooms[index].tasks, index))
-    do_fit = len(placed) == sum(tasks.values()) and _count_unplaced(placeholders, rooms) <= lacking
+    do_fit = len(placed) == sum(tasks.values()) and count_unplaced(placeholders, rooms) <= lacking
     for room, need in placed:
         room.take(need, -1)
     return do_fit

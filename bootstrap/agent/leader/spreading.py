@@ -31,7 +31,9 @@ from bootstrap.agent.swarm.services import Service, list_services
 from . import rescheduling, workload
 from .duties import wanted_availability
 from .layout import Allows, Layout, Shift
+from .spare import count_unplaced
 from .transition_steps import SPREAD_TIMEOUT
+from .workload import Need
 
 MAX_TRANSITIONS = 10  # services whose tasks are rescheduled at the same time
 MAX_TRIES = 3  # transitions of a service that leave it as uneven as it was, until it is left alone
@@ -54,6 +56,13 @@ class Attempt(NamedTuple):
     unevenness: int
     number: int
     time: float
+
+
+class Unused(NamedTuple):
+    """The free room that the autoscaler has plans for."""
+
+    removable: Collection[str] = ()  # the IDs of the nodes that it removes if they stay idle
+    placeholders: Mapping[Need, int] = {}  # the room that pools keep free: see headroom.py
 
 
 class Spreading:
@@ -153,6 +162,28 @@ def allow_by_pools(control: Control, spare: Collection[str], layout: Layout, shi
     return all_follow_cpu and not workload.occupies_node(layout.services[shift.service])
 
 
+def _takes_kept_room(placeholders: Mapping[Need, int], layout: Layout, shift: Shift) -> bool:
+    """Return whether more placeholders would lack room after the shift.
+
+    Their pool would then grow, and the next shift would take the room of the new machine too.
+    """
+    source, target = layout.rooms[shift.sources[0]], layout.rooms[shift.targets[0]]
+    kept = {need: count for need, count in placeholders.items() if target.suits(need)}
+    if not kept:
+        return False
+    rooms = [room for room in layout.rooms.values() if room.pool == target.pool]
+    moved = {source: source.copy(), target: target.copy()}
+    moved[source].take(layout.need_of(shift.service), -1)
+    moved[target].take(layout.need_of(shift.service), 1)
+    lacking = count_unplaced(kept, [moved.get(room, room) for room in rooms])
+    return lacking > 0 and lacking > count_unplaced(kept, rooms)
+
+
+def _allow(control: Control, unused: Unused, layout: Layout, shift: Shift) -> bool:
+    is_wanted = allow_by_pools(control, unused.removable, layout, shift)
+    return is_wanted and not _takes_kept_room(unused.placeholders, layout, shift)
+
+
 class Balancing:
     """Spreads tasks automatically if a pool has `spread: true`. The leader calls `run` in each pass of its loop."""
 
@@ -165,10 +196,10 @@ class Balancing:
         self._even_state: object = None  # the state of nodes and services in which nothing was to be rescheduled
         self._even_until = 0.0
 
-    def run(self, control: Control, all_nodes: list[Node], machines: Machines, spare: Collection[str]) -> bool:
+    def run(self, control: Control, all_nodes: list[Node], machines: Machines, unused: Unused) -> bool:
         """Begin transitions if the cluster is calm and no user's command is changing it. Returns whether it did.
 
-        `machines` is the provider's list by instance ID, or None. `spare` is as in `allow_by_pools`.
+        `machines` is the provider's list by instance ID, or None.
         """
         settings = {name: pool.get("spread") for name, pool in control["pools"].items()}
         now = self._context.clock.now()
@@ -182,14 +213,14 @@ class Balancing:
             self._nodes,
             self._nodes_changed_at,
             settings,
-            set(spare),
+            unused,
             [service.revision for service in services],
         )
         is_known_even = self._even_state == state and now < self._even_until
         if is_known_even or all(service.replicas < 2 for service in services) or self._context.metadata.is_busy():
             return False
         most = MAX_TRANSITIONS - sum(read_transition(service.spec) is not None for service in services)
-        begun = self._spreading.step(services, partial(allow_by_pools, control, spare), most, "to spread its tasks")
+        begun = self._spreading.step(services, partial(_allow, control, unused), most, "to spread its tasks")
         interval = _WAIT_INTERVAL if self._spreading.waits else _REREAD_INTERVAL
         self._even_state = None if begun else state
         self._even_until = now + interval

@@ -6,6 +6,7 @@ import pytest
 
 from bootstrap.agent.leader import scaling
 from bootstrap.agent.leader.idle_times import IdleTimes
+from tests.agent.fake_tasks import is_wanted
 from tests.agent.fakes import FakeClock
 from tests.agent.pools import Pools
 
@@ -36,6 +37,23 @@ def test_a_peak_runs_in_the_spare_room_which_the_pool_restores_and_gives_back(cr
     cluster.reset()
     cluster.run(420)
     assert (cluster.group_sizes, len(cluster.times["taken"]), cluster.times["asked"]) == ({"web": 2}, 1, {})
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("memory", "size", "nodes_of_web"), [(900, 3, 1), (300, 3, 3)])
+def test_spreading_leaves_the_room_for_the_largest_task(create, memory, size, nodes_of_web):
+    cluster = create(web={"size": 1, "spare": "1"})
+    cluster.change_control(
+        pools={**cluster.control["pools"], "web": {**cluster.control["pools"]["web"], "spread": True}}
+    )
+    cluster.add_service("web", 6, 150)
+    cluster.run(20)
+    cluster.add_service("db", 1, memory)
+
+    cluster.run(600)
+
+    nodes = {task["NodeID"] for task in cluster.swarm.tasks if task["ServiceID"] == "web" and is_wanted(task)}
+    assert (cluster.group_sizes, len(nodes)) == ({"web": size}, nodes_of_web)
 
 
 @pytest.mark.long
