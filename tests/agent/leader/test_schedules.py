@@ -6,7 +6,7 @@ import pytest
 
 from bootstrap.agent.protocol.schedule import DAYS
 from tests.agent.backups.homes import home
-from tests.agent.leader.test_scaling import BOOT, IDLE, cloud  # noqa: F401 - a fixture
+from tests.agent.leader.test_scaling import BOOT, GIB, IDLE, cloud  # noqa: F401 - a fixture
 
 # ruff: noqa: F811 - the fixture is a parameter
 
@@ -47,6 +47,21 @@ def test_a_maximum_of_0_stops_tasks_until_the_window_ends(cloud, follows_tasks):
 
     cloud.run(70 + BOOT + 45)
     assert (cloud.size, cloud.waiting()) == (1, 0)
+
+
+def test_spare_room_yields_to_the_maximum_of_a_window_and_returns_after_it(cloud):
+    cloud.cluster.control["pools"]["web"]["scale"]["spare"] = "1"
+    cloud.swarm.services[0]["Spec"]["TaskTemplate"] = {"Resources": {"Reservations": {"MemoryBytes": GIB // 2}}}
+    cloud.replicas = 2
+    cloud.run(BOOT + 30)
+    assert (cloud.size, cloud.asked) == (2, [2])
+
+    add_window(cloud, 0, 0)
+    cloud.run(170)
+    assert (cloud.size, cloud.waiting(), cloud.asked) == (0, 2, [2])
+
+    cloud.run(70 + 2 * BOOT + 45)
+    assert (len(cloud.workers()), cloud.size, cloud.waiting()) == (2, 2, 0)
 
 
 def test_a_task_without_reservations_keeps_no_node(cloud):
