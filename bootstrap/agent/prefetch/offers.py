@@ -66,7 +66,10 @@ class Offers:
 
 
 def _list_images(context: Context, pool: str, members: Set[str]) -> dict[str, str] | None:
-    """Return the login by image for the pool with these nodes; None while one of its tasks may be pulling an image."""
+    """Return the login by image for the pool with these nodes.
+
+    Returns None while one of its tasks may be pulling an image, or none runs yet, as before the first deployment.
+    """
     control, _ = context.store.read()
     if "spare" not in control["pools"].get(pool, {}).get("scale", {}):
         return {}
@@ -88,4 +91,4 @@ def _list_images(context: Context, pool: str, members: Set[str]) -> dict[str, st
         registry = registry_of(image)
         deployed = [record.decode(records.get(stack, {}), record.REGISTRIES).get(registry) for stack in stacks[image]]
         logins[image] = fetch_login(registry) if OWN in deployed and registries.has_own(context, registry) else ""
-    return logins
+    return logins or None

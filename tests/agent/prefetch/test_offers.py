@@ -77,6 +77,13 @@ def test_a_login_is_only_sent_if_the_tasks_of_the_pool_have_it(manager, stack, p
     assert json.loads(base64.urlsafe_b64decode(login) or "{}").get("password") == password
 
 
+def test_the_first_workers_of_a_pool_wait_for_its_first_service(manager):
+    assert manager.ask("new") is None
+
+    manager.run("web:1", "web1")
+    assert manager.ask("new") == {"web:1": ""}
+
+
 def test_a_worker_waits_for_its_label_for_starting_tasks_and_for_the_quorum(manager):
     manager.run("web:1", "web1")
     manager.run("db:1", "db1", state="preparing")
