@@ -7,7 +7,9 @@ from dataclasses import replace
 from typing import Protocol
 
 from bootstrap.model.cluster import MANAGERS, Cluster, Disk, Pool, Role, Size
+from bootstrap.model.resource import Resource
 from bootstrap.providers import disks
+from bootstrap.providers.control import ControlResource
 
 
 class Group(Protocol):
@@ -34,6 +36,12 @@ def describe_pool(
     size = Size(least, most, pool.size.desired)  # the desired size is the number of its data disks
     warm = sum(group.reserve for group in own)
     return replace(pool, size=size, machines=machines, disk=disk, public=public, warm=warm, spot=None)
+
+
+def with_present_spare(pools: Iterable[Pool], existing: Iterable[Resource]) -> list[Pool]:
+    """Return the pools with the `autoscale.spare` that the control object among the `existing` resources has."""
+    stored = next((resource.pools for resource in existing if isinstance(resource, ControlResource)), {})
+    return [replace(pool, spare=stored.get(pool.name, {}).get("scale", {}).get("spare", "")) for pool in pools]
 
 
 def parse_disk(text: str) -> Disk:

@@ -145,6 +145,15 @@ def test_a_plan_shows_the_cost_before_and_after(team):
     assert team.job.run("plan").count(line) == 2
 
 
+def test_a_plan_shows_the_cost_of_new_spare_room(team):
+    autoscale = team.job.inventory["pools"]["web"]["autoscale"]
+    autoscale["spare"] = 1
+    added = plan(team.job)["summary"]
+    del autoscale["spare"]
+
+    assert added["former_cost"]["monthly"] == plan(team.job)["summary"]["cost"]["monthly"] != added["cost"]["monthly"]
+
+
 def test_it_needs_no_secret_of_a_stack(team):
     folder = team.job.folder
     service = {"image": "shop:1", "env_file": ["web.env"], "secrets": ["key", "token"], "environment": ["A=${A:?}"]}

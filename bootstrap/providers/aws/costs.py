@@ -19,7 +19,7 @@ from bootstrap.providers.aws.network.routes import NatGateway, VpcEndpoint
 from bootstrap.providers.aws.state.secrets import Key
 from bootstrap.providers.costs import Estimate
 from bootstrap.providers.disks import Disk, PurgedDisk
-from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools
+from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools, with_present_spare
 
 
 def estimate_cost(cluster: Cluster, wanted: Sequence[Resource], data_type: str) -> Cost:
@@ -59,7 +59,7 @@ def estimate_present_cost(
             cpu = next((group.cpu for group in groups if group.pool == pool.name), None)
             pools.append(replace(pool, autoscale={**(pool.autoscale or {}), "cpu": cpu or 0}))
     public = {pool.name for pool in pools if pool.public}  # whatever the inventory's `egress` has become
-    return _estimate(with_pools(cluster, pools, disks), existing, data_type, public)
+    return _estimate(with_pools(cluster, with_present_spare(pools, existing), disks), existing, data_type, public)
 
 
 def _describe_boot_disk(pool: Pool) -> tuple[int, str]:

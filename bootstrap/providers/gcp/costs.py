@@ -20,7 +20,7 @@ from bootstrap.providers.gcp.machines.templates import InstanceTemplate
 from bootstrap.providers.gcp.network.load_balancer import Address
 from bootstrap.providers.gcp.network.vpc import Router
 from bootstrap.providers.gcp.state.secrets import Secret
-from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools
+from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools, with_present_spare
 
 MAX_BILLED_MACHINES = 32  # Cloud NAT costs no more for further ones
 MACHINES_PER_ADDRESS = 1008  # of Cloud NAT, with its default of 64 ports for each machine
@@ -61,7 +61,7 @@ def estimate_present_cost(cluster: Cluster, existing: Sequence[Resource], disks:
             pools.append(
                 describe_pool(cluster, template.pool, groups, machines=machines, disk=disk, public=template.public)
             )
-    return estimate_cost(with_pools(cluster, pools, disks), existing)
+    return estimate_cost(with_pools(cluster, with_present_spare(pools, existing), disks), existing)
 
 
 def _count_nat(estimate: Estimate, cluster: Cluster) -> None:
