@@ -150,8 +150,9 @@ def test_a_plan_shows_the_cost_of_new_spare_room(team):
     autoscale["spare"] = 1
     added = plan(team.job)["summary"]
     del autoscale["spare"]
+    unchanged = plan(team.job, code=0)["summary"]
 
-    assert added["former_cost"]["monthly"] == plan(team.job)["summary"]["cost"]["monthly"] != added["cost"]["monthly"]
+    assert added["former_cost"]["monthly"] == unchanged["cost"]["monthly"] != added["cost"]["monthly"]
 
 
 def test_it_needs_no_secret_of_a_stack(team):
