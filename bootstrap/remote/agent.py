@@ -11,6 +11,7 @@ import re
 from base64 import b64encode
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from importlib import resources
 from typing import Any, cast
 
@@ -20,7 +21,8 @@ from bootstrap.agent.protocol.report import Report, parse_report
 from bootstrap.agent.protocol.verbs import Answer, Request, Verb
 from bootstrap.errors import EXIT_USAGE, BootstrapError
 from bootstrap.model.substituted import restore_written
-from bootstrap.remote.runner import CommandFailed, Result, Runner, StartsBeforeInput, Stoppable
+from bootstrap.remote.repeatable import REPEATABLE
+from bootstrap.remote.runner import CommandFailed, ConnectionLost, Result, Runner, StartsBeforeInput, Stoppable
 from bootstrap.userdata.agent_zip import EXPECT, USAGE_ERROR, agent_version, agent_zipapp
 
 AGENT_COMMAND = ("python3", "-IS", AGENT_PROGRAM)
@@ -28,6 +30,7 @@ _PYTHON = ("python3", "-I", "-c")
 _INNER_IMPORTS = re.compile(r"^from (?:__future__|\.\w+) import (?:\([^)]*\)|.*)\n", re.MULTILINE)
 STATUS_TIMEOUT = 40.0  # seconds: an engine without a quorum needs up to 25 to answer
 ANSWER_MARGIN = 150.0  # seconds that an agent may need in addition to its timeout, such as for an election
+MAX_RECONNECTS = 3  # for one call
 FAILURE_HINT = "run the same command again; if it fails again, `bootstrap logs FILE NODE` shows the agent's log"
 DOCKERD_TIMEOUT = 300.0  # seconds: on a busy machine, each of up to two checks by dockerd takes up to a minute
 # Runs the agent from /run, which is in memory.
@@ -77,10 +80,18 @@ class Agent:
     ) -> Answer:
         """Run a command of the agent and return its answer; `document` is passed on stdin as JSON.
 
-        The agent's own errors are raised as BootstrapError.
+        The agent's own errors are raised as BootstrapError. If the connection breaks, the call continues on a new one,
+        unless it may have changed something. A machine that accepts no new connection is not waited for.
         """
         stdin = "" if document is None else json.dumps(document)
-        return self._read(verb, run_verb(self.runner, verb, *argv, stdin=stdin, timeout=timeout))
+        run = partial(run_verb, self.runner, verb, *argv, stdin=stdin, timeout=timeout)
+        for _ in range(MAX_RECONNECTS):
+            try:
+                return self._read(verb, run())
+            except ConnectionLost as error:
+                if error.may_have_run and verb not in REPEATABLE:
+                    raise
+        return self._read(verb, run())
 
     def call_early(self, verb: Verb[Request, Answer], make: Callable[[], Request], timeout: float = 60.0) -> Answer:
         """Do the same as `call`, but start the command before `make` returns the document, if the runner can do this.

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
+from bootstrap.remote.runner import ConnectionLost
 from bootstrap.remote.target import CONNECT_TIMEOUT, AcceptNewKey, SshTarget
 
 if TYPE_CHECKING:
@@ -125,7 +126,13 @@ class Connections:
 
     def open_session(self, target: SshTarget, password: Secret | None) -> Session:
         """Return a session for one command, with the password for sudo. Raises BootstrapError like `connect`."""
-        return self.connect(target).open_session(password)
+        connection = self.connect(target)
+        try:
+            return connection.open_session(password)
+        except BootstrapError as error:
+            if error.code != "unreachable":
+                raise
+            raise ConnectionLost(error.what, where=error.where, fix=error.fix, may_have_run=False) from error.__cause__
 
     def attach(self, target: SshTarget, command: str, *, wants_terminal: bool) -> int:
         """Run a line in the login shell with this process's streams, and return its exit code.

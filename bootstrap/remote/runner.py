@@ -43,6 +43,14 @@ class CommandFailed(BootstrapError):  # noqa: N818 - the name is a statement
         self.result = result
 
 
+class ConnectionLost(BootstrapError):  # noqa: N818 - the name is a statement
+    """A connection that had worked is broken. With `may_have_run`, the command was already sent."""
+
+    def __init__(self, what: str, *, where: str, fix: str, may_have_run: bool) -> None:
+        super().__init__(what, where=where, fix=fix, code="unreachable")
+        self.may_have_run = may_have_run
+
+
 def format_command(argv: Sequence[str]) -> str:
     """Format a command for a message. Only the beginning of a long command, such as a script, is shown."""
     text = shlex.join(argv)

@@ -16,7 +16,7 @@ from typing import IO, TYPE_CHECKING
 from bootstrap.errors import BootstrapError
 from bootstrap.model.secret import Secret
 from bootstrap.remote.connections import Connections
-from bootstrap.remote.runner import CommandFailed, Result, format_command
+from bootstrap.remote.runner import CommandFailed, ConnectionLost, Result, format_command
 from bootstrap.remote.shell import ANSWER_END, OUTPUT_START, command_line, encode_arguments
 from bootstrap.remote.target import STEP_TIMEOUT, SshTarget
 
@@ -233,17 +233,14 @@ class SshRunner:
 
     def _interruption(self, argv: Sequence[str], target: SshTarget, late: str = "") -> BootstrapError:
         """Return the error for a command without an exit code."""
-        if self._stopped:
-            what = "was stopped"
-            code = "stopped"
-        elif late:
-            what = late
-            code = "timeout"
-        else:
-            what = "was interrupted: the ssh connection was lost"
-            code = "unreachable"
+        command = f"`{format_command(argv)}`"
         fix = "check the machine with `bootstrap status`, then run the same command again"
-        return BootstrapError(f"`{format_command(argv)}` {what}", where=str(target), fix=fix, code=code)
+        if self._stopped:
+            return BootstrapError(f"{command} was stopped", where=str(target), fix=fix, code="stopped")
+        if late:
+            return BootstrapError(f"{command} {late}", where=str(target), fix=fix, code="timeout")
+        what = f"{command} was interrupted: the ssh connection was lost"
+        return ConnectionLost(what, where=str(target), fix=fix, may_have_run=True)
 
 
 def _describe_timeout(timeout: float, until: float) -> str:

@@ -19,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import fabric
 import paramiko
@@ -30,7 +31,7 @@ from bootstrap.providers.ssh.provider import run_shell
 from bootstrap.remote import client
 from bootstrap.remote.background import in_background
 from bootstrap.remote.connections import Connections
-from bootstrap.remote.runner import Result, Stoppable, Terminal
+from bootstrap.remote.runner import ConnectionLost, Result, Stoppable, Terminal
 from bootstrap.remote.session import Session
 from bootstrap.remote.shell import ARGUMENTS_END, SCRIPT
 from bootstrap.remote.ssh import RunningScript, SshRunner, SudoPasswordError
@@ -275,6 +276,25 @@ def test_a_lost_connection_is_replaced(server: Sshd) -> None:
     assert not connections.alive(server.ssh_target())
     assert runner(server.ssh_target(), connections).run(["true"]).code == 0
     assert server.logins() == 2
+
+
+def test_a_lost_connection_says_whether_the_command_may_have_run(server: Sshd, tmp_path: Path, monkeypatch) -> None:
+    connections = Connections()
+    target = server.ssh_target()
+    started = tmp_path / "started"
+    argv = ["sh", "-c", 'touch "$0"; sleep 5', str(started)]
+    command = in_background(lambda: runner(target, connections).run(argv), "test")
+    assert any(started.exists() or time.sleep(0.05) for _ in range(600))  # type: ignore[func-returns-value]
+    connections.connect(target).fabric.transport.close()
+    error = command.exception(30)
+    assert isinstance(error, ConnectionLost)
+    assert error.may_have_run
+
+    monkeypatch.setattr(connections.connect(target), "_wait_for_channel", Mock(side_effect=EOFError))
+    with pytest.raises(ConnectionLost) as caught:
+        runner(target, connections).run(["true"])
+    assert not caught.value.may_have_run
+    assert runner(target, connections).run(["true"]).code == 0
 
 
 def test_a_jump_host_that_stopped_responding_is_connected_again(
