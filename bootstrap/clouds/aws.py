@@ -22,7 +22,7 @@ from bootstrap.errors import BootstrapError
 
 SDK = "boto3[crt]>=1.41"  # can use the credentials of `aws login`; the same as in pyproject.toml
 READ_PREFIXES = ("describe_", "filter_", "get_", "head_", "list_", "simulate_")  # they change nothing
-# The operations of SSM Run Command concern only one machine, so they bypass `before_change` and the cache of reads.
+# The operations of SSM Run Command concern only one machine, so they bypass the cache of reads.
 COMMANDS = frozenset({"send_command", "cancel_command", "get_command_invocation"})
 LOOK_PAUSES = (1.0, 2.0, 3.0, 4.0)  # seconds before each look for the effect of a failed call, which AWS lists late
 OPTIONAL_SERVICES = frozenset({"ecr", "freetier", "service-quotas"})  # give up soon if a firewall blocks them
@@ -135,6 +135,8 @@ class Aws:
         """
         if operation in COMMANDS and operation.startswith(READ_PREFIXES):
             return self._retry(service, operation, lambda: self._send(service, operation, params))
+        if operation == "send_command":
+            self.before_change()
         if operation in COMMANDS:
             return self._change(service, operation, params, is_done)
         if not operation.startswith(READ_PREFIXES):

@@ -60,7 +60,6 @@ from bootstrap.model.resource import Plan
 from bootstrap.model.summary import Summary
 from bootstrap.providers import open_provider
 from bootstrap.providers.base import (
-    HasGroups,
     Instance,
     ListsPartially,
     LockInfo,
@@ -68,6 +67,7 @@ from bootstrap.providers.base import (
     ReadsFromHosts,
 )
 from bootstrap.providers.disks import Disk, HasDataDisks
+from bootstrap.providers.parts import ListsInParts, UnlistedMachines
 from bootstrap.remote.agent import ANSWER_MARGIN, Agent
 from bootstrap.swarm.containers import LastTasks, call_drain, find_present, find_silent, is_incomplete
 from bootstrap.swarm.rescheduling import report_interrupted
@@ -202,13 +202,18 @@ class Session:
             return plan_replacing(self.cluster, self.provider, replacing, self.say)
 
     def plan_down(self, *, purge: bool = False) -> Plan:
-        """Return the plan that deletes this cluster's resources. Backups and data disks stay unless `purge`."""
-        with one_pass(self.provider):
-            existing = {resource.key: resource for resource in self.provider.existing(purge=purge)}
-            if isinstance(self.provider, HasGroups):
-                existing.update({host.key: host for host in self.provider.list_groupless()})
+        """Return the plan that deletes this cluster's resources. Backups and data disks stay unless `purge`.
+
+        On a cloud, an `Unlisted` stands for each part that cannot be listed.
+        """
+        provider = self.provider
+        with one_pass(provider):
+            list_all = provider.list_for_down if isinstance(provider, ListsInParts) else provider.existing
+            existing = {resource.key: resource for resource in list_all(purge=purge)}
             plan = diff(self.cluster.name, [], existing.values())
-            return replace(plan, is_teardown=True, summary=summarize_down(self.cluster, self.provider))
+            knows_machines = not any(isinstance(resource, UnlistedMachines) for resource in existing.values())
+            summary = summarize_down(self.cluster, provider) if knows_machines else None
+            return replace(plan, is_teardown=True, summary=summary)
 
     def disks(self) -> list[Disk]:
         """Return the data disks that `down` keeps and `down --purge` deletes."""

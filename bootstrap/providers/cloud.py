@@ -38,6 +38,7 @@ from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost, Location
 from bootstrap.providers import control, fleet, namesakes, object_lock, object_store
 from bootstrap.providers.base import Denial, Instance, LockInfo, SshTarget
+from bootstrap.providers.parts import Part, UnlistedMachines, keep_bucket_for_unlisted
 from bootstrap.providers.remains import estimate_with_machines
 from bootstrap.providers.shortage import Shortage, describe_failures, is_unformed
 from bootstrap.remote import openssh
@@ -76,23 +77,36 @@ class SshConnections(ABC, Generic[Context]):
     context: Callable[[], Context]  # called each time it is needed
     connections: Connections = field(default_factory=Connections)
     ssh_targets: dict[str, SshTarget] = field(default_factory=dict)  # by instance
+    api: Api | None = field(default=None, kw_only=True)  # for the run's lock and its cached reads
 
     @abstractmethod
     def ssh_target(self, instance: Instance) -> SshTarget:
         """Return the SSH connection to that machine, opened if necessary. BootstrapError if that fails."""
 
     def runner(self, instance: Instance) -> Runner:
-        """Return a runner that connects when its first command runs."""
-        return SshRunner(self.connections, lambda: self.ssh_target(instance))
+        """Return a runner that connects when its first command runs. It raises LockedError if the lock is lost."""
+
+        def before_command() -> SshTarget:
+            target = self.ssh_target(instance)
+            if self.api:
+                self.api.before_change()  # afterwards, since connecting can outlast the lock
+            return target
+
+        return SshRunner(self.connections, before_command)
 
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int:
         return openssh.run_on_terminal(instance.hostname, self.ssh_target(instance), argv, terminal)
 
     def _connected_target(self, instance: str) -> SshTarget | None:
-        """Return the open connection to that instance, if there is one."""
+        """Return the open connection to that instance, if there is one.
+
+        After one has broken, the cloud is asked again for the machine. That call waits while this computer is offline.
+        """
         known = self.ssh_targets.get(instance)
         if known is not None and self.connections.alive(known):
             return known
+        if self.ssh_targets.pop(instance, None) and self.api:
+            self.api.reads.forget()
         return None
 
 
@@ -139,6 +153,18 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """Return what the cloud's resources need to find and mark those of the cluster with this UID."""
 
     @abstractmethod
+    def _list_parts(self, *, purge: bool) -> Sequence[Part]:
+        """Return the listings of all that has this cluster's name and UID."""
+
+    @abstractmethod
+    def _link(self, resources: Sequence[Resource]) -> list[Resource]:
+        """Return the result of `with_dependencies` for this cloud's kinds."""
+
+    @abstractmethod
+    def list_groupless(self) -> Sequence[Resource]:
+        """Return the machines that `down` must delete itself."""
+
+    @abstractmethod
     def _find_namesakes(self) -> Sequence[namesakes.Namesake]:
         """Return the machines with the cluster's name, whatever their UID."""
 
@@ -173,6 +199,15 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
     @abstractmethod
     def read_console(self, instance: Instance) -> str:
         """Return the end of the machine's console."""
+
+    def existing(self, *, purge: bool = False) -> Sequence[Resource]:
+        """Return the cluster's resources. `purge` adds what outlives it: disks, snapshots, backups and logs."""
+        return self._link(list_in_parallel([part.read for part in self._list_parts(purge=purge)]))
+
+    def list_for_down(self, *, purge: bool) -> Sequence[Resource]:
+        listed = list_in_parallel([part.read_or_stand_in for part in self._list_parts(purge=purge)])
+        groupless = Part("machines", self.list_groupless, UnlistedMachines).read_or_stand_in()
+        return keep_bucket_for_unlisted([*self._link(listed), *groupless])
 
     def has_plan_role(self) -> bool:
         """Ask for a machine's console, which each printed role that reaches the nodes may read.

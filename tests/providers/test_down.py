@@ -98,6 +98,31 @@ def test_each_down_deletes_what_the_failures_allow_and_the_last_one_the_rest(acc
     assert account.provider._bucket.contains(BACKUP)
 
 
+def test_what_cannot_be_listed_is_left_and_the_rest_is_deleted(account):
+    module = f"bootstrap.providers.{'aws' if account.is_aws else 'gcp'}.provider"
+    identity, listing = ("role", "roles") if account.is_aws else ("service-account", "accounts")
+    denial = BootstrapError("a policy denies it")
+
+    with patch(f"{module}.instances.find_machines", side_effect=denial):
+        _, words = fail_down(account)
+    left = list_kinds(account)
+    assert not left & {*BILLED, "auto-scaling-group", "instance-group"}
+    assert left >= {"control", "bucket", identity}
+    assert "unlisted machines (failed: a policy denies it)" in words
+
+    with (
+        patch(f"{module}.existing_{listing}", side_effect=denial),
+        patch.object(type(account.provider), "disks", side_effect=denial),
+    ):
+        errors, words = fail_down(account, purge=True)
+    assert set(errors) == {denial}
+    assert list_kinds(account) == {identity, "control", "bucket"}
+    assert "their cost is unknown" in words
+
+    account.down()
+    assert not list_kinds(account)
+
+
 @pytest.mark.parametrize("account", ["aws"], indirect=True)
 def test_a_gateway_that_is_left_is_priced(account):
     with refuse(account, "nat-gateway"):

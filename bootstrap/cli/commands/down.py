@@ -87,7 +87,7 @@ def _report_remains(run: Run, cluster: Cluster, remains: Remains) -> None:
     elif remains.cost:
         lines.append("their estimated cost: nothing, apart from what the bucket stores")
     elif cluster.outline.on_cloud:
-        lines.append("their cost is unknown, because the cloud has not listed the machines")
+        lines.append("their cost is unknown, because the cloud has not listed all of them")
     if remains.resources:
         run.leftovers = "\n".join([f"these parts of {cluster.name} are left:", *lines])
 

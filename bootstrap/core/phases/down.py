@@ -17,11 +17,12 @@ from bootstrap.core.events import ChangeFailed, ChangeSkipped, Event
 from bootstrap.core.phases.console import Console
 from bootstrap.core.phases.leftovers import LIST_TIMEOUT
 from bootstrap.core.session import Session
-from bootstrap.errors import FailedTogether, InterruptedRun
+from bootstrap.errors import BootstrapError, FailedTogether, InterruptedRun
 from bootstrap.model.resource import Plan, Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.base import HasBucket
-from bootstrap.providers.disks import Disk
+from bootstrap.providers.disks import Disk, PurgedDisk
+from bootstrap.providers.parts import list_unlisted
 from bootstrap.providers.remains import PricesRemains
 from bootstrap.remote.background import in_background
 
@@ -35,7 +36,7 @@ class Deletion(NamedTuple):
 
 
 class Remains(NamedTuple):
-    """What an unfinished `down` has left. `cost` is None without a cloud, or if the cloud does not respond."""
+    """What an unfinished `down` has left. `cost` is None without a cloud, or if the cloud has not listed all."""
 
     resources: Mapping[str, Sequence[Resource]]  # by the reason why they are left
     cost: Cost | None
@@ -59,10 +60,12 @@ def delete_cluster(
     with session.locked("down", console.lock_timeout, unmigrated=True):
         plan = session.plan_down(purge=purge)
         volumes = list_doomed_volumes(session.cluster, session.provider, purge=purge) if plan else []
-        deletion = Deletion(plan, volumes, session.disks())
+        deletion = Deletion(plan, volumes, _list_disks(session, console, plan))
         reach("down.planned")
         if plan:
             console.show_plan(plan, asks=True)
+            for part in list_unlisted(change.resource for change in plan.changes):
+                console.say(f"cannot list the {part.name}, so only the rest is deleted: {part.error}", level="warning")
             confirm(deletion)
             reach("down.agreed")
             console.start_progress()
@@ -84,6 +87,18 @@ def delete_cluster(
     return deletion
 
 
+def _list_disks(session: Session, console: Console, plan: Plan) -> list[Disk]:
+    """Return the data disks. If they cannot be listed, warn, and return those that the plan deletes."""
+    try:
+        return session.disks()
+    except InterruptedRun:
+        raise
+    except BootstrapError as error:
+        console.say(f"cannot list the data disks: {error}", level="warning")
+    resources = (change.resource for change in plan.changes)
+    return [resource.disk for resource in resources if isinstance(resource, PurgedDisk) and resource.disk]
+
+
 def _collect_left(events: Iterator[Event], left: dict[str, list[Resource]]) -> Iterator[Event]:
     """Yield the events, and add each resource that is not deleted to `left`, by the reason."""
     for event in events:
@@ -95,9 +110,9 @@ def _collect_left(events: Iterator[Event], left: dict[str, list[Resource]]) -> I
 
 
 def _estimate_cost(session: Session, left: Mapping[str, Sequence[Resource]]) -> Cost | None:
-    if not isinstance(session.provider, PricesRemains):
-        return None
     resources = [resource for group in left.values() for resource in group]
+    if not isinstance(session.provider, PricesRemains) or list_unlisted(resources):
+        return None
     try:
         return in_background(partial(session.provider.estimate_remains, resources), "remains").result(LIST_TIMEOUT)
     except Exception:  # nothing may replace the error of the run

@@ -16,6 +16,7 @@ from bootstrap.core.phases.console import Console
 from bootstrap.core.session import Session
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
+from bootstrap.providers.parts import list_unlisted
 from bootstrap.remote.background import in_background
 
 LIST_TIMEOUT = 20.0  # seconds; calls are retried for minutes if the network is the cause of the failure
@@ -70,7 +71,10 @@ def _describe_possible(cluster: Cluster) -> str:
 def _describe_existing(session: Session) -> str:
     """Return the warning that lists what exists, or "" if nothing does."""
     cluster = session.cluster
-    kinds = Counter(change.resource.kind for change in session.plan_down().changes)
+    resources = [change.resource for change in session.plan_down().changes]
+    if list_unlisted(resources):
+        return _describe_possible(cluster)
+    kinds = Counter(resource.kind for resource in resources)
     if not kinds:
         return ""
     disks = len(session.disks())

@@ -91,12 +91,13 @@ from bootstrap.providers.aws.state.secrets import existing_keys, existing_parame
 from bootstrap.providers.aws.state.store import S3Bucket, S3Lock, cluster_bucket, lock_file
 from bootstrap.providers.background import Setback, Target
 from bootstrap.providers.base import Denial, Instance
-from bootstrap.providers.cloud import Access, CloudProvider, list_in_parallel, with_dependencies
+from bootstrap.providers.cloud import Access, CloudProvider, with_dependencies
 from bootstrap.providers.disks import purged_disks, with_former_disks
 from bootstrap.providers.entry import balanced_pool, entry_machines
 from bootstrap.providers.images import BootImage, PoolImages, is_family
 from bootstrap.providers.namesakes import Namesake
 from bootstrap.providers.object_store import existing_control
+from bootstrap.providers.parts import Part, UnlistedMachines
 from bootstrap.providers.shortage import Shortage
 from bootstrap.providers.tags import Tagged
 from bootstrap.remote.runner import Runner
@@ -216,27 +217,25 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
         if fleet.missing_machines(self.cluster, present):
             self._warn(check_limits(self.cluster, self.api))
 
-    def existing(self, *, purge: bool = False) -> Sequence[Resource]:
-        """Return everything with this cluster's tags, listed in parallel.
-
-        `purge` adds what outlives a cluster: disks, snapshots, backups and logs.
-        """
+    def _list_parts(self, *, purge: bool) -> Sequence[Part]:
         context = self._find_context(kept=purge)
-        listings: tuple[Callable[[], Iterable[Resource]], ...] = (
-            lambda: self._hosts_to_delete(context),  # first, since the list of instances takes longest
-            lambda: existing_groups(context, self.control),
-            lambda: self._lost_control(purge=purge),
-            lambda: existing_network(context),
-            lambda: existing_prerequisites(self.cluster, context, purge=purge),
-            lambda: existing_templates(context),
-            lambda: existing_balancer(self.cluster, context),
-            lambda: self._existing_for_disks(context, purge=purge),
-            lambda: logs.existing_group(context) if purge and self.cluster.logs_in_cloud else (),
-            self._render_early,
+        return (
+            Part("machines", lambda: self._hosts_to_delete(context), UnlistedMachines),  # first: it takes longest
+            Part("groups", lambda: existing_groups(context, self.control), UnlistedMachines),
+            Part("lost-control", lambda: self._lost_control(purge=purge), None),
+            Part("network", lambda: existing_network(context)),
+            *list_prerequisites(self.cluster, context, purge=purge),
+            Part("templates", lambda: existing_templates(context)),
+            Part("load-balancer", lambda: existing_balancer(self.cluster, context)),
+            Part("disks", lambda: self._existing_for_disks(context, purge=purge)),
+            Part("logs", lambda: logs.existing_group(context) if purge and self.cluster.logs_in_cloud else ()),
+            Part("scripts", self._render_early),
         )
+
+    def _link(self, resources: Sequence[Resource]) -> list[Resource]:
         # Resources are deleted in reverse order of their dependencies. The templates are made to depend on all but
         # groups and hosts, so that network and roles are deleted after the last machine.
-        return with_dependencies(list_in_parallel(listings), LaunchTemplate, (ScalingGroup, AwsHost))
+        return with_dependencies(resources, LaunchTemplate, (ScalingGroup, AwsHost))
 
     def _existing_for_disks(self, context: AwsContext, *, purge: bool) -> Sequence[Resource]:
         """Return the schedules of snapshots; with `purge` also disks and snapshots.
@@ -462,17 +461,16 @@ def wanted_prerequisites(cluster: Cluster, context: AwsContext, replacing: Repla
     ]
 
 
-def existing_prerequisites(cluster: Cluster, context: AwsContext, *, purge: bool = False) -> list[Resource]:
-    """Return the existing bucket, control object, keys, parameters and roles of the cluster with the context's UID.
+def list_prerequisites(cluster: Cluster, context: AwsContext, *, purge: bool = False) -> list[Part]:
+    """Return the listings of the bucket, control object, keys, parameters and roles with the context's UID.
 
     With `purge`, deleting these resources also deletes the backups, even if nothing else is left of the cluster.
     """
     s3 = cluster_bucket(context.aws, cluster)
-    listings: tuple[Callable[[], Sequence[Resource]], ...] = (
-        lambda: existing_bucket(context, s3, purge=purge),
-        lambda: existing_control(cluster.name, context.uid, s3, purge=purge),
-        lambda: existing_keys(context),
-        lambda: existing_parameters(context),
-        lambda: existing_roles(context),
-    )
-    return list_in_parallel(listings)
+    return [
+        Part("bucket", lambda: existing_bucket(context, s3, purge=purge), None),
+        Part("control", lambda: existing_control(cluster.name, context.uid, s3, purge=purge), None),
+        Part("keys", lambda: existing_keys(context)),
+        Part("parameters", lambda: existing_parameters(context)),
+        Part("roles", lambda: existing_roles(context)),
+    ]

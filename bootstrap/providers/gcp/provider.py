@@ -47,7 +47,7 @@ from bootstrap.providers import fleet
 from bootstrap.providers.agent_files import BootFiles
 from bootstrap.providers.background import Setback, Target
 from bootstrap.providers.base import Denial, Instance
-from bootstrap.providers.cloud import CloudProvider, list_in_parallel, with_dependencies
+from bootstrap.providers.cloud import CloudProvider, with_dependencies
 from bootstrap.providers.disks import Disk, purged_disks, with_former_disks
 from bootstrap.providers.entry import balanced_pool, entry_machines
 from bootstrap.providers.gcp import account, costs, doctor, labels, registry, resources
@@ -108,6 +108,7 @@ from bootstrap.providers.gcp.trust import find_missing_trust, refuse_powerful_id
 from bootstrap.providers.images import BootImage, PoolImages
 from bootstrap.providers.namesakes import Namesake
 from bootstrap.providers.object_store import existing_control
+from bootstrap.providers.parts import Part, UnlistedMachines
 from bootstrap.providers.shortage import Shortage, count_seated, is_unformed
 from bootstrap.providers.tags import Tagged
 from bootstrap.userdata import NodeTarget
@@ -293,35 +294,41 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
         self._warn(doctor.check_registry_roles(self.cluster, self.control()))
         self._warn(find_missing_trust(self.cluster, self.api))
 
-    def existing(self, *, purge: bool = False) -> Sequence[Resource]:
-        """Return the resources that carry this cluster's name and UID, listed in parallel.
-
-        `purge` adds what outlives a cluster: disks, snapshots, backups and logs.
-        """
+    def _list_parts(self, *, purge: bool) -> Sequence[Part]:
         context = self._find_context(kept=purge)
-        listings: tuple[Callable[[], Iterable[Resource]], ...] = (
-            lambda: self._hosts_to_delete(context),  # first, since the list of instances takes longest
-            lambda: existing_bucket(context, self._bucket, purge=purge),
-            lambda: existing_control(self.cluster.name, context.uid, self._bucket, purge=purge),
-            lambda: self._lost_control(purge=purge),
-            lambda: existing_network(context),
-            lambda: existing_accounts(self.cluster, context),
-            lambda: existing_rules(self.cluster, context),
-            lambda: existing_access(context, self._bucket),
-            lambda: existing_secrets(self.cluster, context),
-            lambda: existing_templates(context),
-            lambda: existing_balancer(self.cluster, context),
-            lambda: existing_tag(self.cluster, context, self.control()),
-            lambda: group_plan.existing_groups(self.cluster, context, self.control),
-            lambda: disk_groups.existing_disk_groups(context, self.control),
-            lambda: snapshots.existing_schedules(context, purge=purge) if self._may_have_disks() else (),
-            lambda: (*purged_disks(self.cluster.name, self), *snapshots.orphaned_snapshots(context)) if purge else (),
-            lambda: existing_log(self.api, self.cluster.name) if purge and self.cluster.logs_in_cloud else (),
-        )
+        cluster = self.cluster
+        parts = [
+            Part("machines", lambda: self._hosts_to_delete(context), UnlistedMachines),  # first: it takes longest
+            Part("bucket", lambda: existing_bucket(context, self._bucket, purge=purge), None),
+            Part("control", lambda: existing_control(cluster.name, context.uid, self._bucket, purge=purge), None),
+            Part("lost-control", lambda: self._lost_control(purge=purge), None),
+            Part("network", lambda: existing_network(context)),
+            Part("service-accounts", lambda: existing_accounts(cluster, context)),
+            Part("firewall-rules", lambda: existing_rules(cluster, context)),
+            Part("bucket-access", lambda: existing_access(context, self._bucket)),
+            Part("secrets", lambda: existing_secrets(cluster, context)),
+            Part("templates", lambda: existing_templates(context)),
+            Part("load-balancer", lambda: existing_balancer(cluster, context)),
+            Part("tags", lambda: existing_tag(cluster, context, self.control())),
+            Part("groups", lambda: group_plan.existing_groups(cluster, context, self.control), UnlistedMachines),
+            Part("disk-groups", lambda: disk_groups.existing_disk_groups(context, self.control), UnlistedMachines),
+            Part(
+                "schedules",
+                lambda: snapshots.existing_schedules(context, purge=purge) if self._may_have_disks() else (),
+            ),
+        ]
+        if purge:
+            parts.append(Part("disks", lambda: purged_disks(cluster.name, self)))
+            parts.append(Part("snapshots", lambda: snapshots.orphaned_snapshots(context)))
+        if purge and cluster.logs_in_cloud:
+            parts.append(Part("logs", lambda: existing_log(self.api, cluster.name)))
+        return parts
+
+    def _link(self, resources: Sequence[Resource]) -> list[Resource]:
         # Resources are deleted in reverse order of their dependencies. The templates are made to depend on all kinds
         # but those in `later`, so that network and accounts are deleted after the last machine.
         later = (groups.InstanceGroup, GcpHost, snapshots.SnapshotSchedule)
-        return with_dependencies(list_in_parallel(listings), InstanceTemplate, later)
+        return with_dependencies(resources, InstanceTemplate, later)
 
     def saved_scripts(self) -> Mapping[str, tuple[str, str]]:
         """Return (pool, boot script) for each instance template, by its key."""
@@ -558,7 +565,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
     @cached_property
     def _access(self) -> SshAccess:
         """The way to the machines by ssh. Created once per run, since it keeps connections open."""
-        return SshAccess(self.cluster, lambda: self._context)
+        return SshAccess(self.cluster, lambda: self._context, api=self.api)
 
     def _context_for(self, uid: str) -> GcpContext:
         return GcpContext(self.api, self.cluster.name, uid, self.common_tags(), self.sleep, self._warn_once)

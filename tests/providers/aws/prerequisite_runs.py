@@ -19,9 +19,10 @@ from bootstrap.model.resource import Plan
 from bootstrap.providers import object_lock, object_store
 from bootstrap.providers.agent_files import BootFiles
 from bootstrap.providers.aws.context import AwsContext
-from bootstrap.providers.aws.provider import AwsProvider, existing_prerequisites, wanted_prerequisites
+from bootstrap.providers.aws.provider import AwsProvider, list_prerequisites, wanted_prerequisites
 from bootstrap.providers.aws.state.store import cluster_bucket, lock_file
 from bootstrap.providers.base import LockInfo
+from bootstrap.providers.cloud import list_in_parallel
 from tests.fakes.cluster import cluster, pool
 
 REGION = "eu-central-1"
@@ -95,3 +96,7 @@ def list_resources(aws: Aws) -> dict[str, list[str]]:
             one["InstanceProfileName"] for one in aws.list_all("iam", "list_instance_profiles", "InstanceProfiles")
         ],
     }
+
+
+def existing_prerequisites(spec: Cluster, context: AwsContext, *, purge: bool = False):
+    return list_in_parallel([part.read for part in list_prerequisites(spec, context, purge=purge)])

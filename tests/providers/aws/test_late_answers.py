@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from unittest.mock import Mock
 
 import pytest
 from moto.kms.models import kms_backends
@@ -93,3 +94,12 @@ def test_the_unused_bucket_is_deleted_if_the_answer_to_the_release_of_the_lock_i
         current().faults.add(Fault("lost", "s3:DeleteObject", times=1))
 
     assert aws.call("s3", "list_buckets")["Buckets"] == []
+
+
+def test_no_command_is_sent_to_a_node_after_the_lock_was_lost(aws: Aws) -> None:
+    aws.before_change = Mock(side_effect=LockedError("lost"))
+
+    with pytest.raises(LockedError):
+        aws.call("ssm", "send_command", InstanceIds=["i-0123456789abcdef0"], DocumentName="AWS-RunShellScript")
+
+    assert count("ssm:SendCommand") == 0

@@ -44,7 +44,7 @@ def open_access(
 ) -> Access:
     """Return the access that the inventory sets. `context` returns the AwsContext whenever ssh needs it."""
     if settings_of(cluster).access == "ssh":
-        return SshAccess(cluster, context)
+        return SshAccess(cluster, context, api=aws)
     return SsmAccess(cluster, aws, sleep)
 
 

@@ -225,15 +225,19 @@ class AwsHost(fleet.GroupHost):
         shrinks = self.mark != REPLACE and not self.uncounted and self._may_shrink()
         params = {"InstanceId": self.name, "ShouldDecrementDesiredCapacity": shrinks}
         try:
-            self.context.aws.call("autoscaling", "terminate_instance_in_auto_scaling_group", **params)
+            operation = "terminate_instance_in_auto_scaling_group"  # a repetition could shrink the group again
+            self.context.aws.call("autoscaling", operation, is_done=self._is_ending, **params)
         except AwsError as error:
             if error.gone or "not found" in error.what:
                 return
             if error.reason == BUSY:
-                if self.name in _find_terminating(self.context):  # an earlier call was successful
+                if self._is_ending():  # an earlier call was successful
                     return
                 end_arrival(self.context, self.group, self.name)  # completes the launch hook, so that a retry succeeds
             raise
+
+    def _is_ending(self) -> bool:
+        return self.name in _find_terminating(self.context)
 
     def _may_shrink(self) -> bool:
         """Return whether its group is above its minimum.
@@ -248,7 +252,7 @@ class AwsHost(fleet.GroupHost):
 
         Returns False while the hook has not started, and True without a call if the group is not terminating it.
         """
-        if self.name not in _find_terminating(self.context):
+        if not self._is_ending():
             return True
         hook = {"AutoScalingGroupName": self.group, "LifecycleHookName": DRAIN_HOOK, "InstanceId": self.name}
         try:
