@@ -21,15 +21,18 @@ from bootstrap.agent.swarm.services import Service
 from bootstrap.agent.swarm.tasks import Task
 
 from . import workload
+from .batches import choose_batch
 from .capacity import Pool
+from .departure_steps import time_to_drain
 from .machine_types import describe_machine
 from .resizer import Resizer
 from .scaling_decisions import Decisions
 from .scaling_round import Round
+from .shrinking import MAX_REMOVALS
 from .spare import sort_by_zone
-from .unpinned_data import find_holders
+from .unpinned_data import find_holders, has_last_copy
 
-_MAX_REMOVALS = 10  # machines that one round removes from a pool at most
+_RESCHEDULING_SHARE = 0.75  # of `timeouts.drain`: the time within which a batch of nodes should be emptied
 
 
 class Swarm(NamedTuple):
@@ -113,6 +116,7 @@ def _explain(limits: Limits) -> str:
 def _choose_surplus(view: Round, pool: Pool, most: int, swarm: Swarm) -> list[str]:
     """Return the IDs of the working nodes beyond `most`, without those that have data. The zones stay equally large.
 
+    They leave in batches whose tasks can be rescheduled before the drain.
     A node that is down neither counts nor leaves, since only the repairs can tell whether it has data.
     """
     working = {
@@ -129,7 +133,25 @@ def _choose_surplus(view: Round, pool: Pool, most: int, swarm: Swarm) -> list[st
     loads = Counter(task.node_id for task in swarm.tasks if not task.has_ended)
     free.sort(key=lambda key: (loads[key], key))
     zones = {key: machine.zone for key, machine in working.items()}
-    return sort_by_zone(free, zones, Counter(zones.values()))[: min(surplus, _MAX_REMOVALS)]
+    free = sort_by_zone(free, zones, Counter(zones.values()))
+    count = min(surplus, MAX_REMOVALS)
+    if most == 0:  # no node stays, so waiting would only move tasks to those that leave next
+        return _keep_last_copies(view, free, count, swarm)
+    if any(machine.taken_by and machine.pool == pool.name for machine in view.machines.values()):
+        return []  # the previous batch is still being emptied
+    free = _keep_last_copies(view, free, surplus, swarm)
+    return choose_batch(view.read_layout(), free, count, _RESCHEDULING_SHARE * time_to_drain(view.control, pool.name))
+
+
+def _keep_last_copies(view: Round, free: Sequence[str], most: int, swarm: Swarm) -> list[str]:
+    """Return up to `most` of these nodes that can leave together, without the last copy of a global service's data."""
+    gone = {task.node_id for task in swarm.tasks} - view.staying
+    leaving: list[str] = []
+    for key in free:
+        if len(leaving) < most and not has_last_copy(swarm.tasks, swarm.services, swarm.reports, key, gone):
+            leaving.append(key)
+            gone.add(key)
+    return leaving
 
 
 def _find_irreplaceable(asked: set[str], swarm: Swarm) -> set[str]:

@@ -136,7 +136,7 @@ def _list_zones(view: Round, surplus: Mapping[str, int]) -> dict[str, str]:
     with_data = list_kept_machines(view.control, view.machines)
     zones = {}
     for node_id, (_, machine) in view.candidates.items():
-        if surplus[machine.pool] > 0 and machine.instance not in with_data:
+        if surplus.get(machine.pool, 0) > 0 and machine.instance not in with_data:
             zones[node_id] = f"{machine.pool}/{machine.zone}"
     return zones
 

@@ -33,6 +33,14 @@ def find_holders(
     return holders.intersection(asked)
 
 
+def has_last_copy(
+    tasks: Iterable[Task], services: Iterable[Service], reports: Mapping[str, MachineReport], node: str, gone: Set[str]
+) -> bool:
+    """Return whether the node is a holder once the nodes `gone` have left, with their copies of global services' data."""
+    remaining = (task for task in tasks if task.node_id not in gone)
+    return bool(find_holders({node}, remaining, (service for service in services if service.is_global), reports))
+
+
 def _find_holders_of(service: Service, nodes: set[str], reports: Mapping[str, MachineReport]) -> set[str]:
     user = describe_user(service)
     per_node = set(service.labels.get(PER_NODE_VOLUMES, "").split(","))

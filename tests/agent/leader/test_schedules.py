@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from bootstrap.agent.leader import broken_workers
 from bootstrap.agent.protocol.schedule import DAYS
 from tests.agent.backups.homes import home
 from tests.agent.leader.test_scaling import BOOT, IDLE, cloud  # noqa: F401 - a fixture
@@ -120,3 +121,71 @@ def test_an_unknown_zone_changes_nothing(cloud):
     cloud.run(170)
 
     assert cloud.size == 1
+
+
+def test_a_pool_follows_its_tasks_beside_one_that_has_only_a_schedule(cloud):
+    cluster = cloud.cluster
+    other = cluster.boot("worker").instance
+    cluster.machines[other] = cluster.machines[other]._replace(pool="office")
+    cluster.control["pools"]["office"] = {"availability": "drain", "schedule": {"min": 1, "max": 2, "windows": []}}
+    vars(cluster.leader.metadata)["sizes"] = lambda: {"web": cloud.size, "office": 1}
+    cloud.size = 3
+    cloud.run(BOOT + 2 * IDLE + 60)
+
+    assert cloud.size == 1
+    assert other in cluster.machines
+
+
+def test_the_last_copy_of_a_global_services_files_stays(cloud):
+    cloud.size = 3
+    cloud.run(BOOT + 10)
+    cloud.anonymous = {"index": "/var/lib/index"}
+    cloud.swarm.services.append({"ID": "G", "Spec": {"Name": "index", "Mode": {"Global": {}}}})
+    for key, node in cloud.swarm.nodes.items():
+        if node["Spec"]["Role"] == "worker":
+            cloud.swarm.tasks.append({"ServiceID": "G", "NodeID": key, "Status": {"State": "running"}, "Spec": {}})
+    add_window(cloud, 0, 0)
+    cloud.run(170)
+
+    assert cloud.size == 1
+
+
+def test_no_more_nodes_leave_together_than_can_be_emptied_in_time(cloud):
+    without_tasks(cloud)
+    cloud.cluster.control["pools"]["web"]["drain"] = 60
+    cloud.size = 4
+    cloud.replicas = 8
+    cloud.run(BOOT + 10)
+    add_window(cloud, 1, 1, minutes=30)
+    leaving = []
+    for _ in range(120):
+        for task in cloud.swarm.tasks:
+            task["DesiredState"] = "running"
+        cloud.run(2)
+        leaving.append(sum(bool(machine.taken_by) for machine in cloud.cluster.machines.values()))
+
+    assert (max(leaving), cloud.size) == (1, 1)
+
+
+@pytest.mark.parametrize(("most", "left"), [(3, 3), (0, 0)])
+def test_a_worker_that_hangs_in_a_window_is_repaired_once(cloud, monkeypatch, most, left):
+    cluster = cloud.cluster
+    replaced = []
+
+    def replace(machine):
+        replaced.append(machine.instance)
+        cluster.terminate(machine.instance)
+
+    without_tasks(cloud)
+    monkeypatch.setattr(broken_workers, "INBOX", cloud.inbox)
+    cluster.control["pools"]["web"]["repair"] = {"after": 60, "boot": 120}
+    vars(cluster.leader.metadata)["replace"] = replace
+    cloud.size = 3
+    cloud.run(BOOT + 10)
+    hung = cloud.workers()[0]
+    cluster.hosts[hung].engine.up = False
+    cloud.run(30)
+    add_window(cloud, most, most, minutes=30)
+    cloud.run(240)
+
+    assert (replaced, len(cloud.workers()), cloud.size, cloud.asked) == ([hung], left, left, [])
