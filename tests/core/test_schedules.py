@@ -5,9 +5,11 @@ import time
 import pytest
 
 from bootstrap.agent.alerts.concerns import find_all
+from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.protocol.schedule import DAYS
 from bootstrap.core.wait.judged_services import JudgedServices
-from tests.core.test_advice import HOUR, NOW, ON_DISK, SCALING, SPEC, Scene
+from bootstrap.model.https import Backend, Https, Site
+from tests.core.test_advice import HOUR, NOW, ON_DISK, SCALING, SPEC, Scene, ago
 
 IN_POOL = ["node.labels.bootstrap.pool == web"]
 
@@ -60,9 +62,9 @@ def test_a_service_that_the_pool_could_not_run_still_causes_an_alert(rules):
     assert "stack_failing" in list_alerts(night(until=HOUR, rules=rules))
 
 
-@pytest.mark.parametrize(("ago", "has_alert"), [(120, False), (HOUR, True)])
-def test_tasks_get_the_time_of_a_boot_after_the_window(ago, has_alert):
-    scene = night(until=-ago)
+@pytest.mark.parametrize(("ended", "has_alert"), [(120, False), (HOUR, True)])
+def test_tasks_get_the_time_of_a_boot_after_the_window(ended, has_alert):
+    scene = night(until=-ended)
     scene.control["stuck"] = {}
 
     assert bool(list_alerts(scene)) == has_alert
@@ -70,3 +72,55 @@ def test_tasks_get_the_time_of_a_boot_after_the_window(ago, has_alert):
 
 def test_a_zone_that_the_leader_lacks_causes_an_alert():
     assert "scaling_failed" in list_alerts(night(until=HOUR, zone="Mars/Olympus"))
+
+
+def after_office_hours(*, begins):
+    """Return the same cluster with `min: 0`, no autoscaling, and a window that begins so many seconds from now."""
+    scene = night(until=HOUR)
+    start, end = (time.strftime("%H:%M", time.gmtime(NOW + begins + offset)) for offset in (0, 8 * HOUR))
+    window = {"days": list(DAYS), "from": start, "until": end, "zone": "UTC", "min": 2, "max": 3}
+    scene.control["pools"]["web"] = {"schedule": {"min": 0, "max": 3, "windows": [window]}}
+    scene.control["stuck"] = {}
+    return scene
+
+
+@pytest.mark.parametrize(("begins", "has_alert"), [(HOUR, False), (-HOUR, True)])
+def test_a_pool_that_returns_to_a_minimum_of_0_has_stopped_its_services(begins, has_alert):
+    assert bool(list_alerts(after_office_hours(begins=begins))) == has_alert
+
+
+def test_tasks_get_the_time_of_a_boot_when_office_hours_begin():
+    scene = after_office_hours(begins=-60)
+    scene.sizes["web"] = 2
+    scene.control["scaled"] = {"web": {"from": 0, "size": 2, "why": "", "at": ago(2)}}
+
+    assert list_alerts(scene) == set()
+
+
+def test_a_pool_that_follows_its_tasks_stops_nothing_with_a_minimum_of_0():
+    scene = after_office_hours(begins=HOUR)
+    scene.control["pools"]["web"] |= SCALING["web"]
+
+    assert list_alerts(scene)
+
+
+@pytest.mark.parametrize(("until", "problems"), [(HOUR, []), (-HOUR, ["entry_down"])])
+def test_stopped_entry_nodes_are_no_problem(until, problems):
+    survey = HttpsSurvey(Https("web").outline, [], {"entries": {}})
+
+    found = survey.problems(night(until=until).survey().facts(SPEC))
+
+    assert [problem.code for problem in found] == problems
+
+
+@pytest.mark.parametrize("fault", [{"unreached": ["app_db:80"]}, {"failing": {"a.com": "app_db:80"}}])
+@pytest.mark.parametrize(("until", "problems"), [(HOUR, []), (-HOUR, ["site_down"])])
+def test_the_site_of_a_stopped_service_is_no_problem(fault, until, problems):
+    https = Https("db", sites=(Site("a.com", backend=Backend("app_db", 80)),))
+    site = {"tls": "acme", "issued": {"begins": 0, "expires": NOW}, "stored": 0, "failure": ""}
+    entry = {"error": "", "current": True, "unreached": [], **fault}
+    survey = HttpsSurvey(https.outline, [], {"entries": {"prod-db-1": entry}, "sites": {"a.com": site}, "now": 0})
+
+    found = survey.problems(night(until=until).survey().facts(SPEC))
+
+    assert [problem.code for problem in found] == problems

@@ -35,12 +35,21 @@ def list_schedules(facts: Facts) -> dict[str, Schedule]:
 
 @once
 def is_held_down(facts: Facts, pool: str) -> bool:
-    """Return whether the pool has all the machines that its schedule allows now, and these are fewer than usual."""
+    """Return whether the pool has all the machines that its schedule gives it now, and these are fewer than usual."""
     schedule = list_schedules(facts).get(pool)
     if not schedule:
         return False
-    most = find_limits(schedule, _now(facts)).maximum
-    return most < schedule["max"] and facts.sizes.get(pool, 0) >= most
+    limits = find_limits(schedule, _now(facts))
+    size = facts.sizes.get(pool, 0)
+    is_capped = limits.maximum < schedule["max"] and size >= limits.maximum
+    return is_capped or (size == 0 and _is_off(facts, pool, limits))
+
+
+def _is_off(facts: Facts, pool: str, limits: Limits) -> bool:
+    """Return whether these limits empty a pool that has machines at other times, since no task makes it grow."""
+    schedule = list_schedules(facts)[pool]
+    is_ever_on = schedule["min"] > 0 or any(window["min"] for window in schedule["windows"])
+    return is_ever_on and limits.minimum == 0 and "scale" not in (facts.control or NO_CONTROL)["pools"][pool]
 
 
 def _list_suitable(facts: Facts, rules: Sequence[str]) -> list[str]:
@@ -71,12 +80,14 @@ def list_stopped(facts: Facts) -> dict[str, str]:
 
 @once
 def _time_since_raise(facts: Facts, pool: str) -> float:
-    """Return the seconds since the schedule has last raised a lowered maximum; infinite if it has not."""
+    """Return the seconds since the schedule has last raised a lowered maximum, or started the pool; infinite if it has not."""
     schedule = list_schedules(facts)[pool]
     now = _now(facts)
     ages = []
     for change in list_changes(schedule, now):
-        if change.at <= now and change.before.maximum < min(change.after.maximum, schedule["max"]):
+        is_raised = change.before.maximum < min(change.after.maximum, schedule["max"])
+        is_started = _is_off(facts, pool, change.before) and change.after.minimum > 0
+        if change.at <= now and (is_raised or is_started):
             ages.append(now - change.at)
     return min(ages, default=math.inf)
 
@@ -118,7 +129,8 @@ def advise_zone(up: str) -> str:
 def _note_surplus(facts: Facts, pool: str, limits: Limits) -> Iterator[Note]:
     size = facts.sizes.get(pool, 0)
     earlier = find_limits(list_schedules(facts)[pool], _now(facts) - _REMOVAL_TIME)
-    if size > max(limits.maximum, earlier.maximum):
+    is_shrinking = any(machine.pool == pool and machine.state == "terminating" for machine in facts.instances)
+    if size > max(limits.maximum, earlier.maximum) and not is_shrinking:
         staying = "a node stays if it has data, runs a job, is down, or if you have drained or promoted it"
         message = f"pool {pool} has the size {size}, although its schedule allows {limits}: {staying}"
         yield Note("schedule_exceeded", None, message, f"`{facts.command('status', '--services')}` shows what runs")

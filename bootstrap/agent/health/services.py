@@ -39,7 +39,7 @@ from bootstrap.agent.protocol.answers import ServiceSummary
 
 
 def is_stopped(facts: Facts, service: ServiceSummary) -> bool:
-    """Return whether tasks of the service wait because a schedule has lowered the maximum of their pool."""
+    """Return whether tasks of the service wait because a schedule has made their pool smaller."""
     if not list_schedules(facts) or service["update"] == "paused":
         return False
     return find_stopping_pool(facts, service["unplaced"]) is not None
