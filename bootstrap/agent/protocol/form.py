@@ -7,12 +7,12 @@ Infinity or a huge number.
 from __future__ import annotations
 
 import contextlib
-import re
 from typing import Any, NamedTuple, cast
 
 from .homes import Copy
 from .machine import DataDiskState, IdentityState, LogsState, MachineReport, Usage
 from .text import printable
+from .times import parse_time
 
 MAX_TEXT = 400  # characters
 MAX_ITEMS = 20  # of a list; `status` passes the lists of all nodes on
@@ -20,7 +20,6 @@ _MAX_NUMBER = 1 << 63
 _MAX_CPUS = 8192  # Linux's limit
 _CPU_SLACK = 2  # times the node's CPUs that a task may report, since a late sample inflates its average
 _UNKNOWN_SHARE = {"used": 0, "total": 0}
-_STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S*")
 
 
 class _Each(NamedTuple):
@@ -87,8 +86,8 @@ def check_report(value: Any) -> MachineReport:
         "data_disk": report["data_disk"] and check_data_disk(report["data_disk"]),
         "logs": check_logs(report["logs"]),
         "disk_contents": [part for part in report["disk_contents"] if part["bytes"] >= 0],
-        "booted": report["booted"] if _STAMP.fullmatch(report["booted"]) else "",
-        "engine_started": report["engine_started"] if _STAMP.fullmatch(report["engine_started"]) else "",
+        "booted": _check_stamp(report["booted"]),
+        "engine_started": _check_stamp(report["engine_started"]),
         "tasks": tasks,
         "loops": [loop for loop in report["loops"] if loop["seconds"] >= 0 and loop["state"] in ("failing", "hung")],
     }
@@ -152,6 +151,15 @@ def check_logs(value: Any) -> LogsState:
         "loss_causes": list(dict.fromkeys(logs["loss_causes"])),
     }
     return cast("LogsState", {**logs, **corrected})
+
+
+def _check_stamp(stamp: str) -> str:
+    """Return the time stamp, or "" if it is impossible."""
+    try:
+        parse_time(stamp)
+    except ValueError:
+        return ""
+    return stamp
 
 
 def _check(value: Any, form: Any) -> Any:

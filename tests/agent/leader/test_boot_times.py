@@ -5,6 +5,7 @@ import json
 import pytest
 
 from bootstrap.agent.leader import boot_times
+from bootstrap.agent.protocol.form import check_report
 from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.reports.inbox import Inbox
 from tests.agent.fakes import formed_cluster
@@ -28,3 +29,8 @@ def test_a_new_machine_gets_one_event(tmp_path, monkeypatch, reports, own_times)
     (event,) = (event for event in cluster.store.audit if event["what"] == "boot")
     assert event["detail"].startswith(f"requested {format_stamp(requested)[11:19]} UTC, {own_times}joined ")
     assert ", active +" in event["detail"]
+
+
+@pytest.mark.parametrize("key", ["booted", "engine_started"])
+def test_an_impossible_time_in_a_report_counts_as_unknown(key):
+    assert check_report(machine_report(**{key: "2027-13-45T00:00:00Z"}))[key] == ""
