@@ -47,6 +47,23 @@ def test_a_schedule_is_no_drift_and_only_its_pool_may_be_resized(provider, tmp_p
         assert "prod: no changes\n" in user.run("plan")
 
 
+@pytest.mark.parametrize("provider", PLACES)
+def test_roll_replaces_machines_at_the_maximum_of_a_window(provider, tmp_path):
+    write_login_key(tmp_path)
+    with hostless_aws() if provider == "aws" else hostless_gcp(tmp_path) as cloud:
+        user = create_user(tmp_path, provider, cloud, web={"min": 1, "max": 1, "schedule": [{"min": 2, "max": 2}]})
+        user.run("up", "--yes")
+        user.run("scale", "web=2", "--yes")
+        with ONE_AT_A_TIME:
+            publish_images() if provider == "aws" else cloud.gcp.catalog.publish()
+
+        assert user.run("roll", "--new-image", "--pool", "web", "--yes").count(" was replaced by ") == 2
+
+        assert "prod: no changes\n" in user.run("plan")
+        user.run("status", "-o", "json")
+        assert json.loads(user.stdout)["pools"]["web"] == {"size": 2, "min": 2, "max": 2, "follows_tasks": False}
+
+
 def test_a_job_follows_the_image_in_a_parameter(tmp_path):
     write_login_key(tmp_path)
     with hostless_aws() as cloud:

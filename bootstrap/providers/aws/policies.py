@@ -51,6 +51,7 @@ SSM_AGENT = (
     "ec2messages:SendReply",
 )
 _TERMINATE = "autoscaling:TerminateInstanceInAutoScalingGroup"
+_MAX_NAMED_POOLS = 10  # with more, a pattern names all pools, since a role's policies may have only 10,240 characters
 _SCALING = (
     "autoscaling:SetDesiredCapacity",
     "autoscaling:SetInstanceProtection",
@@ -229,7 +230,8 @@ def manager_policy(scope: Scope) -> Document:
         *_assuming(scope, Role.MANAGER),
     ]
     if scope.scales:
-        groups = [scope.pool(name) for name in scope.scheduled] or scope.pools
+        is_few = 0 < len(scope.scheduled) <= _MAX_NAMED_POOLS
+        groups = [scope.pool(name) for name in scope.scheduled] if is_few else scope.pools
         statements.append(allow("Scale", list(_SCALING), groups, tagged))  # not the groups of the managers
         statements.append(allow("Refusals", "autoscaling:DescribeScalingActivities", "*", in_region))
     if scope.repairs:

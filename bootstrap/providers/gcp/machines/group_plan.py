@@ -121,7 +121,8 @@ def existing_groups(
         is_tagged = group.name in tagged
         settings = pools.get(group.pool, {})
         is_resized = "scale" in settings or "schedule" in settings or "repair" not in settings
-        leader = is_tagged and is_resized  # else its tag is only for repairs
+        # Otherwise its tag is only for repairs. A group of a fixed size has no autoscaler.
+        leader = is_tagged and is_resized and group.name in scalers
         resource = _existing(context, group, scalers.get(group.name, {}), leader=leader)
         own_backends = tuple(sorted(backends.get(group.name, ())))
         existing.append(replace(resource, tagged=is_tagged, backends=own_backends, control=control))
