@@ -26,6 +26,7 @@ from functools import cached_property
 from typing import Any, Generic, Protocol, TypeVar
 
 from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Change, Control, exists, parse_control
+from bootstrap.agent.protocol.report import Beat
 from bootstrap.agent.protocol.requests import RotateByRequest
 from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.store.objects import ObjectStore
@@ -34,9 +35,10 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import MANAGERS, Cluster
 from bootstrap.model.finding import Finding, Outcome
 from bootstrap.model.resource import Resource
-from bootstrap.model.summary import Location
+from bootstrap.model.summary import Cost, Location
 from bootstrap.providers import control, fleet, namesakes, object_lock, object_store
 from bootstrap.providers.base import Denial, Instance, LockInfo, SshTarget
+from bootstrap.providers.remains import estimate_with_machines
 from bootstrap.providers.shortage import Shortage, describe_failures, is_unformed
 from bootstrap.remote import openssh
 from bootstrap.remote.connections import Connections
@@ -157,12 +159,37 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         """Return the account and region in which this run looks for the cluster."""
 
     @abstractmethod
+    def estimate_cost(self, wanted: Sequence[Resource]) -> Cost:
+        """Return the monthly cost of the inventory's machines and these resources."""
+
+    @abstractmethod
     def update_template(self, pool: str) -> None:
         """Let the pool's groups create machines with the current image and boot script."""
 
     @abstractmethod
     def check_backups(self) -> Iterable[Finding]:
         """Return findings on who could read a backup of the swarm."""
+
+    @abstractmethod
+    def read_console(self, instance: Instance) -> str:
+        """Return the end of the machine's console."""
+
+    def has_plan_role(self) -> bool:
+        """Ask for a machine's console, which each printed role that reaches the nodes may read.
+
+        So an operator who only lacks a key, a program or a tunnel is not taken for a job that reviews plans.
+        """
+        machine = next((machine for machine in self.instances() if not machine.uncounted), None)
+        try:
+            if machine:
+                self.read_console(machine)
+        except BootstrapError as error:
+            return error.is_denial
+        return False
+
+    def read_beats(self) -> Mapping[str, Beat]:
+        with control.translate_store_errors(self.cluster.name, "the managers' health reports"):
+            return self._objects.beats()
 
     def check_exposure(self) -> Iterable[Finding]:
         return self._check_present_backups()
@@ -207,6 +234,11 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
         if uid := self.find_lost_uid():
             self.put_control_back(parse_control({"name": self.cluster.name, "uid": uid, "phase": DESTROYED}))
         control.retire(self._objects, self.cluster.name)
+
+    def estimate_remains(self, left: Sequence[Resource]) -> Cost:
+        return estimate_with_machines(
+            self.cluster, self.instances(), lambda cluster: replace(self, cluster=cluster).estimate_cost(left)
+        )
 
     def find_lost_uid(self) -> str | None:
         """Return the UID of the cluster's machines if their control object is missing, else None."""

@@ -24,6 +24,9 @@ class HasCost(Protocol):
     def estimate_cost(self, wanted: Sequence[Resource]) -> Cost:
         """Return the cost of the cluster with the resources that `desired` has returned. The cloud is not contacted."""
 
+    def estimate_present_cost(self, existing: Sequence[Resource]) -> Cost:
+        """Return the cost of the resources that `existing` has returned, with the same prices."""
+
 
 class Price(NamedTuple):
     """What one machine or part costs in a month."""
@@ -48,12 +51,16 @@ class Estimate:
         added = Span(least, least if most is None else most)
         self._counts[part] = self._counts.get(part, NOTHING).plus(added)
 
+    def count_requests(self) -> None:
+        """Add the requests to the cluster's bucket, most of which are the managers' health reports."""
+        self.count("bucket-requests", self.cluster.managers.size.minimum, self.cluster.managers.size.maximum)
+
     def count_disks(self, boot_disk: Callable[[Pool], tuple[int, str]], data_type: str) -> None:
         """Add the GiB of all disks. `boot_disk` returns a size and a type, and `data_type` is the default for data."""
         for pool in self.cluster.groups:
             size, kind = boot_disk(pool)
             stopped = reserve_of(pool)  # stopped spare machines have boot disks too
-            self.count(kind, size * (pool.size.minimum + stopped), size * (pool.size.maximum + stopped))
+            self.count(kind, size * (pool.least_with_spare + stopped), size * (pool.size.maximum + stopped))
             if pool.data:
                 self.count(pool.data.type or data_type, pool.data.size * len(pool.disks))
 
@@ -66,8 +73,8 @@ class Estimate:
         return Cost(tuple(items), self.listed.region, self.listed.date)
 
     def _price_machines(self, pool: Pool) -> CostItem:
-        """Price a pool, from `min` machines of the cheapest type to `max` of the dearest. Spot counts as on demand."""
-        count = Span(pool.size.minimum, pool.size.maximum)
+        """Price a pool, from `min` and `spare` of the cheapest type to `max` of the dearest. Spot counts as on demand."""
+        count = Span(pool.least_with_spare, pool.size.maximum)
         label = " or ".join(pool.machines)
         prices: dict[str, Price] = {}
         for machine in pool.machines:

@@ -15,6 +15,7 @@ MAX_REPORT_BYTES = 128 << 10
 # whether such a service exists, or a service has this image now. It is null if the manager cannot list the services.
 QUESTIONS = "bootstrap-names/1"
 PEER_QUESTIONS = "bootstrap-peers/1"  # likewise, for port_filter/sharing.py
+IMAGE_QUESTIONS = "bootstrap-images/1"  # likewise, for prefetch/offers.py
 MAX_NAMES = 300  # of one question, so that the longest names fit into MAX_REPORT_BYTES
 FAILURE_LIMIT = 300.0  # seconds for which a loop of the agent may fail, or a node that has reported may be silent
 
