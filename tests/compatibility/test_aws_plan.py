@@ -52,6 +52,7 @@ def test_the_plan_has_only_the_policies_the_repairs_and_the_groups_without_a_num
         expected = {(change["kind"], change["name"]) for change in earlier if change["kind"] != "launch-template"}
     expected.add(("bucket", "bootstrap-older-eu-central-1-123456789012"))
     expected |= {("control", "older"), ("role", "bootstrap-older-eu-central-1-manager")}  # for repairs
+    expected.add(("role", "bootstrap-older-eu-central-1-worker"))  # it may not read the hooks of the managers
     if version in {"0.1", "0.4", "0.5"}:
         expected |= {("auto-scaling-group", "older-managers-a"), ("auto-scaling-group", "older-pool-web")}
 
