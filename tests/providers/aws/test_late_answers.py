@@ -15,6 +15,7 @@ from bootstrap.providers.aws.network.vpc import Vpc
 from bootstrap.providers.aws.state.secrets import Key, find_keys
 from bootstrap.providers.aws.state.store import S3Bucket, cluster_bucket, create_bucket
 from tests.providers.aws.prerequisite_runs import ACCOUNT, REGION, aws_cluster, down, list_resources, locked, up
+from tests.providers.aws.test_lockout_check import POLICY
 from tests.simulators.aws.cloud import Fault, current
 
 PROD = aws_cluster()
@@ -52,7 +53,7 @@ def test_down_waits_for_iam_kms_and_the_tags_of_the_bucket(aws: Aws, monkeypatch
 
 @pytest.mark.parametrize(("age", "message"), [(3600, "denied"), (0, "explicit deny in a service control policy")])
 def test_other_denials_for_a_key_are_not_retried(context: AwsContext, age: int, message: str) -> None:
-    key = Key("bootstrap-prod-worker", "", context=context)
+    key = Key("bootstrap-prod-worker", "", context=context, policy_document=POLICY)
     key.create()
     (made,) = find_keys(context, key.name)
     kms_backends[ACCOUNT][REGION].keys[made].creation_date -= timedelta(seconds=age)
@@ -69,7 +70,7 @@ def test_a_call_without_a_client_token_creates_one_resource(context: AwsContext,
     current().faults.add(Fault(kind, "ec2:CreateVpc", times=1))
     Vpc("prod", "10.20.0.0/16", context=context).create()
     current().faults.add(Fault(kind, "kms:CreateKey", times=1))
-    Key("bootstrap-prod-worker", "", context=context).create()
+    Key("bootstrap-prod-worker", "", context=context, policy_document=POLICY).create()
 
     made = [call.name for call in current().calls if not call.error]
     assert (made.count("ec2:CreateVpc"), made.count("kms:CreateKey")) == (1, 1)

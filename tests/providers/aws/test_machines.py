@@ -184,6 +184,21 @@ def test_a_manager_that_its_group_terminates_is_not_in_the_plan(region: Region) 
 
 
 @pytest.mark.long
+def test_a_termination_whose_answer_is_lost_is_not_sent_again(region: Region) -> None:
+    """It has no client token, and AWS does not document that a repetition leaves the group's size unchanged."""
+    one = region.open(MADE)
+    gone = next(machine for machine in one.instances() if machine.pool == "managers")
+    one.leave(gone, shrink=True)
+    (change,) = region.plan(MADE).changes
+    operation = "autoscaling:TerminateInstanceInAutoScalingGroup"
+    region.cloud.faults.add(Fault("lost", operation, times=1))
+
+    change.resource.delete()
+
+    assert [call.name for call in region.cloud.calls].count(operation) == 1
+
+
+@pytest.mark.long
 def test_only_the_leader_removes_machines_of_a_pool_that_follows_its_tasks(region: Region) -> None:
     """AWS would also terminate machines with jobs or data, to keep the zones equally large."""
     following = replace(MADE, pools=tuple(replace(one, autoscale={"tasks": True, "idle": 600}) for one in MADE.pools))
