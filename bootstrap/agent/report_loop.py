@@ -36,6 +36,7 @@ from .reports.questions import Responder
 from .reports.sender import Sender
 from .reports.tasks import TaskWatch
 from .reports.tls import Credentials
+from .reports.unmanaged import UnmanagedWatch
 from .reports.usage import Meter
 from .this_node import Local
 
@@ -74,6 +75,7 @@ class Reporter:
         self._meter = Meter(context)
         self._network = NetworkWatch(context)
         self._tasks = TaskWatch(context)
+        self._unmanaged = UnmanagedWatch(context)
         self._pulls = PullWatch(context)
         self._ingress = IngressWatch(context)
         self._credentials = Credentials(context)
@@ -116,6 +118,7 @@ class Reporter:
         self._attempts.run(lambda: self._listen(local if local.control_available else None))
         peers = sorted(address for _, address in local.managers if address not in ("", local.address))
         self._attempts.run(self._tasks.update)
+        self._attempts.run(self._unmanaged.update)
         self._attempts.run(self._pulls.update)
         self._attempts.run(lambda: self._network.check(peers))
         self._attempts.run(self._date_volumes)
@@ -155,6 +158,7 @@ class Reporter:
             "killed_in": self._tasks.killed_in,
             "disk_contents": self._contents(),
             "anonymous": self._tasks.anonymous,
+            "unmanaged": self._unmanaged.places,
             "hidden_routes": routes.find_hidden(context.paths),
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
             "has_due_hooks": post_join.is_due(context, self._node),

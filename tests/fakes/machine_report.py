@@ -28,6 +28,7 @@ def machine_state(**changed):
         "killed_in": [],
         "disk_contents": [],
         "anonymous": {},
+        "unmanaged": {},
         "hidden_routes": [],
         "failed_hook": "",
         "has_due_hooks": False,

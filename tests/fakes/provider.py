@@ -306,6 +306,8 @@ class FakeRunner:
         if verb == "configure-swarm":
             world.options = document
             return world.options
+        if verb == "list-unmanaged":
+            return {"places": world.reports.get(self.hostname, {}).get("unmanaged") or {}}
         if verb in {"mounted", "reported-volumes", "list-anonymous", "list-copies", "read-states"}:
             return self._describe_data(verb, document)
         if verb in {"interruptions", "await-tasks", "spread", "failed-tasks", "grace-periods"}:

@@ -13,7 +13,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.boots import BootFailure
 from bootstrap.agent.protocol.control import Control
-from bootstrap.agent.protocol.machine import MachineReport
+from bootstrap.agent.protocol.machine import MachineReport, UnmanagedPlace
 from bootstrap.agent.protocol.times import parse_time
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.swarm.nodes import Node, machine_of
@@ -34,6 +34,7 @@ class Worker:
     born: float  # when its node was created, or else when it was first listed; in seconds since 1970
     data: str  # why it counts as having data; "" if it is known to have none
     nodes: list[Node] = field(default_factory=list)
+    unmanaged: dict[str, UnmanagedPlace] = field(default_factory=dict)  # as it has reported before it went down
     judged: str = ""  # the result of `_describe` for the nodes to which `data` applies
     was_ready: bool = False  # whether this leader has seen it ready since `data` was last found out
     is_watched: bool = False  # whether this leader has seen it in an earlier round
@@ -109,7 +110,7 @@ class BrokenWorkers:
         born = self._context.clock.wall()
         stored = control["broken"].get(machine.instance)
         if stored:
-            return Worker(machine, born, stored["data"], judged=stored["nodes"])
+            return Worker(machine, born, stored["data"], unmanaged=stored.get("unmanaged", {}), judged=stored["nodes"])
         return Worker(machine, born, "" if is_new else UNKNOWN_DATA)
 
     def _assign_nodes(self, all_nodes: list[Node]) -> None:
@@ -134,6 +135,7 @@ class BrokenWorkers:
             if worker.is_up:
                 worker.data = UNKNOWN_DATA  # this remains if a person removes its node
                 worker.judged = ""
+                worker.unmanaged = {}
                 worker.was_ready |= any(node.state == "ready" for node in worker.nodes)
             elif worker.judged == _describe(worker.nodes):
                 continue
@@ -151,8 +153,20 @@ class BrokenWorkers:
         for worker in changed:
             names = [services[node.id] for node in worker.nodes if node.id in services]
             worker.data = f"it may have data of service {names[0]}" if names else ""
+            self._add_unmanaged(worker, reports)
             worker.judged = _describe(worker.nodes)
             worker.was_ready = False
+
+    def _add_unmanaged(self, worker: Worker, reports: Mapping[str, MachineReport]) -> None:
+        """Add the data of containers outside the swarm, which only the node's own report shows."""
+        reported = [reports[node.id]["unmanaged"] for node in worker.nodes if node.id in reports]
+        known = [places for places in reported if places is not None]
+        worker.unmanaged = {name: place for places in known for name, place in places.items()}
+        if worker.unmanaged and not worker.data:
+            container = min(place["container"] for place in worker.unmanaged.values())
+            worker.data = f"it may have data of container {container}, which runs outside the swarm"
+        elif worker.was_ready and not known:
+            worker.data = worker.data or UNKNOWN_DATA
 
 
 def _describe(nodes: list[Node]) -> str:

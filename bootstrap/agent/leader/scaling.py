@@ -42,7 +42,7 @@ from .scaling_round import Round, find_candidates, list_leaving
 from .shortages import Shortages, add_kept_tasks
 from .shrinking import Shrinking
 from .unjoined import MAX_ROUND_GAP, Unjoined
-from .unpinned_data import find_holders
+from .unpinned_data import find_holders, find_unmanaged_holders
 from .workload import State
 
 
@@ -117,9 +117,9 @@ class Scaling:
             is_emptying=bool(leaving),
             read_layout=read_layout,
         )
-        state.occupied.update(
-            find_holders(view.candidates.keys() - state.occupied, tasks, services, INBOX.list_recent())
-        )
+        reports = INBOX.list_recent()
+        state.occupied.update(find_unmanaged_holders(view.candidates.keys(), reports))
+        state.occupied.update(find_holders(view.candidates.keys() - state.occupied, tasks, services, reports))
         has_removed = self._adjust(view, state, pools, all_nodes)
         self._last_round = began
         return has_removed

@@ -1,4 +1,4 @@
-"""Find the nodes whose tasks have data that no home records, so that the autoscaler keeps their machines.
+"""Find the nodes whose containers have data that no home records, so that the autoscaler keeps their machines.
 
 The rules are those by which the commands refuse a step. The leader cannot ask a node, so it uses the nodes' reports.
 """
@@ -31,6 +31,11 @@ def find_holders(
         if not nodes.isdisjoint(asked):
             holders |= _find_holders_of(as_deployed(service), nodes, reports)
     return holders.intersection(asked)
+
+
+def find_unmanaged_holders(asked: Set[str], reports: Mapping[str, MachineReport]) -> set[str]:
+    """Return those of the `asked` node IDs on which a container outside the swarm has data, or that do not report it."""
+    return {node for node in asked if node not in reports or reports[node]["unmanaged"] != {}}
 
 
 def _find_holders_of(service: Service, nodes: set[str], reports: Mapping[str, MachineReport]) -> set[str]:

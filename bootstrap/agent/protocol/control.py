@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, cast
 if TYPE_CHECKING:
     from typing import NotRequired
 
+    from .machine import UnmanagedPlace
+
 # The usual order is EMPTY, CLAIMED, FORMED and at last DESTROYED. RECOVERING leads back to FORMED.
 Phase = Literal["ABSENT", "EMPTY", "CLAIMED", "FORMED", "RECOVERING", "DESTROYED"]
 ABSENT: Final = "ABSENT"  # never stored: there is no control object
@@ -189,6 +191,7 @@ class BrokenMachine(TypedDict):
     nodes: str  # the IDs and versions of its nodes when `data` was found out; empty if it has none
     data: str  # why it counts as having data, or empty
     stays: str  # why the leader does not replace it, or empty
+    unmanaged: NotRequired[dict[str, UnmanagedPlace]]  # as in its last report, if it had any
 
 
 class RepairSeries(TypedDict):

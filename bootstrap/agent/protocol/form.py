@@ -11,7 +11,7 @@ import re
 from typing import Any, NamedTuple, cast
 
 from .homes import Copy
-from .machine import DataDiskState, IdentityState, LogsState, MachineReport, Usage
+from .machine import DataDiskState, IdentityState, LogsState, MachineReport, UnmanagedPlace, Usage
 from .text import printable
 
 MAX_TEXT = 400  # characters
@@ -37,6 +37,7 @@ class _Each(NamedTuple):
 #   (FORM, FORM)           the first alternative that matches
 _SHARE = {"used": float, "total": float}
 _DISK_PROBLEM = {"problem": (None, {"code": str, "what": str, "reason": str})}
+_UNMANAGED = _Each({"container": str, "kind": str})
 # The form of a node's report. Its texts are only quoted in messages; the advice for a problem is chosen by its code.
 FORM = {
     "usage": {"cpus": _SHARE, "memory_bytes": _SHARE, "disk_bytes": _SHARE, "inodes": _SHARE},
@@ -54,6 +55,7 @@ FORM = {
     "killed_in": [str],
     "disk_contents": [{"kind": str, "bytes": int, "largest": str}],
     "anonymous": _Each(str),
+    "unmanaged": (None, _UNMANAGED),
     "hidden_routes": [{"bridge": str, "subnet": str, "route": str}],
     "failed_hook": str,
     "has_due_hooks": bool,
@@ -125,6 +127,11 @@ def check_states(value: Any) -> list[str]:
 def check_anonymous(value: Any) -> dict[str, list[str]]:
     """Return the paths of anonymous volumes, by service, from a node's answer to `list-anonymous`."""
     return dict(_check(value, {"services": _Each([str])})["services"])
+
+
+def check_unmanaged(value: Any) -> dict[str, UnmanagedPlace]:
+    """Return the places in a node's answer to `list-unmanaged`."""
+    return dict(_check(value, {"places": _UNMANAGED})["places"])
 
 
 def check_written(value: Any) -> set[str]:

@@ -120,6 +120,13 @@ class HiddenRoute(TypedDict):
     route: str
 
 
+class UnmanagedPlace(TypedDict):
+    """A volume or folder of a node to which a container outside the swarm can write."""
+
+    container: str
+    kind: str  # LOCAL, DEVICE or FOLDER of homes.py
+
+
 class MachineState(TypedDict):
     """The part of a report that a manager passes on with `status`."""
 
@@ -132,6 +139,7 @@ class MachineState(TypedDict):
     disk_contents: list[DiskPart]  # the largest first; empty unless the disk stays above the limit of the cleanup
     # By service, the path of an anonymous volume with files in a running task.
     anonymous: dict[str, str]
+    unmanaged: dict[str, UnmanagedPlace] | None  # the first ones, by volume or path; None if they are unknown
     hidden_routes: list[HiddenRoute]
     failed_hook: str  # the line of protocol/boots.py for a post-join hook that has not passed yet, or empty
     has_due_hooks: bool  # it has post-join hooks, and they have not all passed for this node yet

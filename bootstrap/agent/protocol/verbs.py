@@ -208,6 +208,9 @@ LIST_COPIES: Verb[None, dict[str, dict[str, homes.Copy]]] = Verb(
 LIST_ANONYMOUS: Verb[None, dict[str, dict[str, list[str]]]] = Verb(
     "list-anonymous", "print the anonymous volumes of this node that have files", "reports.copies:list_anonymous"
 )  # answer: services, with the paths of each
+LIST_UNMANAGED: Verb[None, dict[str, dict[str, dict[str, str]]]] = Verb(
+    "list-unmanaged", "print where containers outside the swarm can write", "reports.unmanaged:list_unmanaged"
+)  # answer: places, with the container and kind of each
 LIST_WRITTEN: Verb[None, dict[str, dict[str, str]]] = Verb(
     "list-written", "print the volumes without a home that have files", "reports.written:list_written"
 )  # answer: volumes, with the service of each

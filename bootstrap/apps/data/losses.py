@@ -33,6 +33,7 @@ from bootstrap.apps.data.anonymous import find_anonymous
 from bootstrap.apps.data.messages import Release, describe_allowed, note_exchanged, note_unknown, refuse_loss
 from bootstrap.apps.data.resource import ask_states
 from bootstrap.apps.data.survey import DataSurvey
+from bootstrap.apps.data.unmanaged import find_unmanaged, note_unmanaged, refuse_unmanaged
 from bootstrap.errors import BootstrapError
 
 
@@ -95,12 +96,22 @@ def judge_step(
     move_refusals = [] if only_drains else list(refuse_during_move(survey))
     notes = describe_allowed(survey, [loss for loss in losses if not loss.is_refused], anonymous_paths)
     notes += note_exchanged(release)  # services that get other files at a mount path, although nothing is lost
+    unmanaged = _judge_unmanaged(survey, step, given_up)
+    refusals += refuse_unmanaged(unmanaged)
+    notes += note_unmanaged(unmanaged)
     affected = {loss.data.name for loss in certain}
     empty = affected - {loss.data.name for loss in losses}
     protected = {loss.data.name for loss in certain if loss.data.is_protected}
     counts = {name: writers[name] for name in affected - protected}
     counts.update(entry for files in anonymous if not files.data.is_protected for entry in files.writers.items())
     return Verdict(move_refusals or refusals, notes, frozenset(empty), counts)
+
+
+def _judge_unmanaged(survey: DataSurvey, step: Step, given_up: Collection[str]) -> list[Loss]:
+    """Return the losses of containers outside the swarm, without the places that their node calls empty."""
+    losses = find_losses(find_unmanaged(survey, step), step, given_up)
+    states = _read_states(survey, Release(), losses)
+    return [loss for loss in losses if states.get(_state_key(loss)) != EMPTY]
 
 
 def judge_written(survey: DataSurvey, services: Collection[str]) -> dict[str, bool]:

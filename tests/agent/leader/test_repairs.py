@@ -36,7 +36,7 @@ class Fleet:
         self.leader = self.cluster.leader
         self.swarm = self.cluster.world.swarms[self.cluster.control["swarm_id"]]
         self.inbox = Inbox(self.cluster.clock.now)
-        self.reports = {}  # by instance: what it reports while it is up
+        self.reports = {}  # by instance: what it reports while it is up, if not the usual; None if it is silent
         self.replaced = []
         self.times = []
         self.error = None
@@ -56,8 +56,9 @@ class Fleet:
         end = self.cluster.clock.now() + seconds
         while self.cluster.clock.now() < end:
             for instance, host in list(self.cluster.hosts.items()):
-                if host.engine.up and instance in self.reports:
-                    self.inbox.put(host.engine.node_id, json.dumps(self.reports[instance]).encode())
+                report = self.reports.get(instance, machine_report())
+                if host.engine.up and host.engine.node_id and report:
+                    self.inbox.put(host.engine.node_id, json.dumps(report).encode())
                 if host.engine.up and (host is self.leader or not host.joined):
                     host.agent.tick()
             self.cluster.clock.sleep(3)
@@ -125,6 +126,25 @@ def test_a_worker_that_returns_gets_its_full_time_again(fleet):
         fleet.cluster.hosts[HUNG].engine.up = True
         fleet.run(20)
     assert (fleet.replaced, fleet.cluster.control["broken"]) == ([], {})
+
+
+def test_a_worker_stays_for_the_volume_of_a_container_outside_the_swarm(fleet):
+    places = {"pgdata": {"container": "pg", "kind": "local"}}
+    fleet.reports[HUNG] = machine_report(unmanaged=places)
+    fleet.run(20)
+    fleet.hang()
+    fleet.run(LONG)
+    fleet.assert_stays("container pg")
+    assert fleet.cluster.control["broken"][HUNG]["unmanaged"] == places
+
+
+@pytest.mark.parametrize("report", [None, machine_report(unmanaged=None)])
+def test_a_worker_stays_if_it_has_not_reported_its_containers(fleet, report):
+    fleet.reports[HUNG] = report
+    fleet.run(160)
+    fleet.hang()
+    fleet.run(LONG)
+    fleet.assert_stays("not known")
 
 
 def test_a_slow_boot_gets_twice_its_timeout(fleet):

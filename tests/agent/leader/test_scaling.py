@@ -98,6 +98,7 @@ class Cloud:
         self.answers: list[str] = []  # of the next changes: "lost" after it was done, or "throttled"
         self.inbox = Inbox(cluster.clock.now)
         self.anonymous: dict[str, str] = {}  # as each node reports it
+        self.unmanaged = {}  # likewise
         self.stockout = self.busy = self.refuses = False
         managers = [host for host in cluster.hosts.values() if host.context.role == "manager"]
         for host in managers:
@@ -163,7 +164,7 @@ class Cloud:
             running.append(_task(node))
         self.swarm.tasks[:] = running + jobs
         self.swarm.services[0]["Spec"]["Mode"] = {"Replicated": {"Replicas": self.replicas}}
-        report = json.dumps({**machine_report(anonymous=self.anonymous), "volumes": {"api": bool(self.anonymous)}})
+        report = json.dumps(machine_report(anonymous=self.anonymous, unmanaged=self.unmanaged, volumes={"api": bool(self.anonymous)}))
         for key in able:
             self.inbox.put(key, report.encode())
 
@@ -208,6 +209,20 @@ def cloud(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     cluster.run(15)
     yield cloud
     checkpoint.watch(None)
+
+
+@pytest.mark.parametrize("places", [{"pgdata": {"container": "pg", "kind": "local"}}, None])
+def test_a_node_stays_while_a_container_outside_the_swarm_may_have_data(cloud: Cloud, places) -> None:
+    cloud.unmanaged = places
+    cloud.replicas = 4
+    cloud.run(BOOT + 40)
+    cloud.replicas = 1
+    cloud.run(2 * IDLE)
+    assert cloud.size == 2
+
+    cloud.unmanaged = {}
+    cloud.run(2 * IDLE)
+    assert cloud.size == 1
 
 
 def test_a_shortage_leads_to_one_decision(cloud: Cloud) -> None:
