@@ -21,6 +21,7 @@ from bootstrap.agent.protocol.redaction import IS_REDACTED
 from bootstrap.errors import BootstrapError, InterruptedRun
 from bootstrap.log_output import redact
 from bootstrap.providers.base import LockInfo, Provider
+from bootstrap.remote.script_output import drop_quoted
 
 BEGAN = "began"
 DONE = "done"
@@ -215,5 +216,5 @@ def _end(error: BaseException) -> tuple[str, str]:
     if isinstance(error, KeyboardInterrupt | InterruptedRun):
         return FAILED, "interrupted"
     if isinstance(error, BootstrapError):
-        return REFUSED if error.code in REFUSALS else FAILED, str(error)
+        return REFUSED if error.code in REFUSALS else FAILED, drop_quoted(str(error))
     return FAILED, type(error).__name__

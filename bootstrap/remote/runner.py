@@ -41,6 +41,7 @@ class CommandFailed(BootstrapError):  # noqa: N818 - the name is a statement
         tail = "\n".join((result.stderr or result.stdout).strip().splitlines()[-5:])
         super().__init__(f"`{command}` failed with exit code {result.code}: {tail}", where=where, code="command_failed")
         self.result = result
+        self.tail = tail
 
 
 def format_command(argv: Sequence[str]) -> str:

@@ -7,6 +7,7 @@ import pytest
 
 from bootstrap.agent.protocol.boots import BootFailure
 from bootstrap.agent.protocol.text import format_stamp
+from bootstrap.core import trail
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Hook, Hooks, Size
 from bootstrap.model.resource import Outdated
@@ -80,6 +81,18 @@ def test_the_wait_for_a_new_swarm_names_the_step(cluster):
 
     assert "its pre_docker hook ca.sh has failed: " in notes[0]
     assert "is refused" in error.what
+
+
+def test_the_audit_trail_has_the_step_without_its_lines(cluster, monkeypatch):
+    session, world, worker = cluster
+    world.reports[worker] = FAILED_HOOK
+    events = []
+    monkeypatch.setattr(FakeProvider, "record", lambda _, event: events.append(event) or True)
+
+    with pytest.raises(BootstrapError, match="is refused"), trail.noted(session.provider, "up"):
+        list(session.wait_healthy(10))
+
+    assert events[-1]["detail"].endswith("its post_join hook monitoring.sh has failed")
 
 
 def test_a_post_join_hook_fails_a_wait_unless_its_machine_is_to_be_replaced(cluster, monkeypatch):

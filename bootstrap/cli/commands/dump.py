@@ -20,7 +20,7 @@ from bootstrap import __version__
 from bootstrap.agent.protocol.control import stored_form
 from bootstrap.agent.protocol.names import AGENT_CONFIG
 from bootstrap.agent.protocol.text import format_stamp
-from bootstrap.cli.commands.logs import BOOT_LOGS, JOIN_LOGS
+from bootstrap.cli.commands.logs import BOOT_LOGS, JOIN_LOGS, SCRIPT_OUTPUTS
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
@@ -33,6 +33,7 @@ from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import AGENT_COMMAND
 from bootstrap.remote.background import ask_all
+from bootstrap.remote.script_output import hide_secrets
 
 MAX_PART_LENGTH = 256 * 1024  # characters of one text; the end of a log matters most
 COMMAND_TIMEOUT = 20.0  # seconds for one command on a node
@@ -150,7 +151,7 @@ class Archive:
         sources = {}
         try:
             for title, text in read_sources(session, instance):
-                sources[title] = text
+                sources[title] = hide_secrets(text) if title in SCRIPT_OUTPUTS else text
         except Exception as error:  # noqa: BLE001 - same reason as in `_try`
             self.unreachable.append({"node": instance.hostname, "why": self.redact(_why(error))})
         pool = session.cluster.pool(instance.pool)

@@ -15,6 +15,7 @@ from bootstrap.core.lookup import find_machine
 from bootstrap.errors import BootstrapError
 from bootstrap.log_output import escape_controls, redact
 from bootstrap.remote.runner import Runner
+from bootstrap.remote.script_output import hide_secrets
 
 _LINES = "--lines=300"
 _JOURNAL = ("journalctl", "--no-pager", "--output=short-iso", "--boot", _LINES)
@@ -48,6 +49,7 @@ BOOT_LOGS = {
     ),
     "failed step": ("cat", FAILURE_FILE),
 }
+SCRIPT_OUTPUTS = ("hooks", "failed step", "user-data")  # the sections in which scripts have written
 
 
 EXAMPLES = [
@@ -155,7 +157,8 @@ def _read(runner: Runner, sources: dict[str, tuple[str, ...]]) -> dict[str, str]
     """Return the redacted text of each source. Files and units that do not exist yet are left out."""
     sections = {}
     for title, argv in sources.items():
-        text = redact(runner.run(argv).stdout).strip()
+        hide = hide_secrets if title in SCRIPT_OUTPUTS else redact
+        text = hide(runner.run(argv).stdout).strip()
         if text:
             sections[title] = text
     return sections

@@ -15,14 +15,13 @@ from bootstrap.agent.health import MAX_LISTED, Passing, Problem
 from bootstrap.agent.health.boots import BOOT_FAILED, HOOK_FAILED, list_failed, select_late
 from bootstrap.agent.health.uncounted import list_exempt
 from bootstrap.agent.protocol.boots import FAILURE_FILE, parse_console
-from bootstrap.agent.protocol.redaction import Secrets
 from bootstrap.agent.protocol.status import ProblemEntry
 from bootstrap.agent.protocol.text import printable, strip_access
 from bootstrap.apps.facts import InventoryFacts
 from bootstrap.errors import BootstrapError
-from bootstrap.log_output import redact
 from bootstrap.providers.base import HasConsoles, Instance, Provider
 from bootstrap.remote.background import ask_all
+from bootstrap.remote.script_output import hide_secrets, note_quoted
 
 CACHE_TTL = 15.0  # seconds for which an answer is reused, because a wait asks every second
 READ_TIMEOUT = 15.0  # seconds
@@ -58,6 +57,7 @@ class BootReader:
         for problem in problems:
             entry = problem.copy()
             if problem in failed and (output := outputs.get(problem["node"] or "")):
+                note_quoted(output)
                 entry["message"] += f": {output}"
             explained.append(entry)
         return explained
@@ -103,11 +103,3 @@ def find_running_hooks(facts: InventoryFacts) -> Iterator[Problem]:
         if is_running:
             fix = f"run `{facts.command('logs', name)}` to see their output"
             yield Problem("hook_running", name, "its post_join hooks have not ended yet", fix, Passing(math.inf))
-
-
-def hide_secrets(output: str) -> str:
-    """Return a script's output without keys, tokens, passwords in URLs, and values that it labels as secrets."""
-    secrets = Secrets()
-    for line in output.splitlines():
-        secrets.add_named(line)
-    return secrets.hide(redact(output))

@@ -58,6 +58,7 @@ from bootstrap.providers.ssh.state import Facts
 from bootstrap.providers.ssh.store import FleetStore
 from bootstrap.remote.agent import Agent, ask_dockerd, build_command, is_other_version, parse_answer
 from bootstrap.remote.runner import CommandFailed, Result, Runner
+from bootstrap.remote.script_output import hide_secrets, note_quoted
 from bootstrap.userdata.settings import read_settings
 
 FOUNDING_TIMEOUT = 20  # seconds
@@ -230,7 +231,10 @@ class WantedHost(SshHost):
         has_reached_agent = parse_answer(result) is not None or is_other_version(result)
         if result.code != 0 and not has_reached_agent:  # otherwise only `next_command` has failed
             self._check_engine(runner)
-            raise CommandFailed(self.name, "sh /run/bootstrap/pushed.sh", result)
+            hidden = Result(result.code, hide_secrets(result.stdout), hide_secrets(result.stderr))
+            error = CommandFailed(self.name, "sh /run/bootstrap/pushed.sh", hidden)
+            note_quoted(error.tail)
+            raise error
         return result
 
     def _check_engine(self, runner: Runner) -> None:
