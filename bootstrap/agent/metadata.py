@@ -22,7 +22,6 @@ from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
 from .engine import unix_http
 from .errors import Unavailable
 from .files import read_file
-from .protocol.boots import BootFailure, parse_console
 from .protocol.documents import parse_object
 from .protocol.names import CLIENTS_KEY
 from .store import Store
@@ -290,14 +289,6 @@ def list_machines(metadata: Metadata, known: Iterable[str] = ()) -> dict[str, Ma
         return machines if metadata.identity().instance in machines else None
     except Unavailable:
         return None
-
-
-def find_boot_failure(metadata: Metadata, machine: Machine) -> BootFailure | None:
-    """Return which step of an unjoined machine's boot has failed, and since when; None if none has.
-
-    Each call is a request to the provider. Raises MetadataUnavailable.
-    """
-    return parse_console(metadata.read_console(machine))
 
 
 def is_held(now: str | None, written: str | None) -> bool:

@@ -161,7 +161,7 @@ class Reporter:
             "unmanaged": self._unmanaged.places,
             "hidden_routes": routes.find_hidden(context.paths),
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
-            "has_due_hooks": post_join.is_due(context, self._node),
+            "due_hook": post_join.find_due(context, self._node),
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,

@@ -37,7 +37,6 @@ def recall(context: Context) -> dict[str, Any]:
     - epoch: the epoch of its last attempt to create or join the swarm.
     - uid, swarm_id, node_id: its last membership.
     - hooked: the node ID for which the post-join hooks have passed.
-    - passed_hooks: a node ID, and the post-join hooks that have passed for it so far.
     - prepared: the pre-join hooks have run before the machine was stopped as a spare of its pool.
     - disk: the ID of its data disk.
     - rivals: the managers on the other side of a split, see swarm/split.py.

@@ -14,7 +14,7 @@ leaves out the problems that must not block the command.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import cache
 
@@ -23,8 +23,7 @@ from bootstrap.agent.health.boots import HOOK_FAILED
 from bootstrap.agent.health.homes import LOST
 from bootstrap.agent.health.stacks import SERVICE_CODES
 from bootstrap.agent.health.status import unlisted_machines
-from bootstrap.agent.protocol.status import Status, StatusProblem
-from bootstrap.apps.facts import InventoryFacts
+from bootstrap.agent.protocol.status import Status
 from bootstrap.apps.stacks.releases import without_intended
 from bootstrap.core.health.boots import HOOK_RUNNING, BootReader, find_running_hooks
 from bootstrap.core.health.features import When, add_features
@@ -137,10 +136,12 @@ class StatusReader:
         # Ask the machines whose nodes are down for the cause, and add it to their problems.
         facts = survey.facts(self.cluster)
         problems = add_causes(facts, self._ask_for_cause, self.now(), self.causes)
-        if for_wait:
-            problems = _judge_hooks(facts, problems, {machine.name for machine in outdated})
+        problems = [*problems, *(advise(facts, problem) for problem in find_running_hooks(facts))]
         problems = self.boots.add_output(problems, instances)
-        return survey._replace(document={**survey.document, "problems": problems, "healthy": not problems})
+        document = {**survey.document, "problems": problems, "healthy": not problems}
+        if for_wait:
+            document = _excuse_hooks(document, {machine.name for machine in outdated})
+        return survey._replace(document=document)
 
     def _add_features(self, survey: Survey, when: When, *, for_wait: bool = False) -> Survey:
         """Return the survey with the results of the features' checks for `when` added to its document."""
@@ -163,13 +164,17 @@ class StatusReader:
         return self.provider.placed() if isinstance(self.provider, ChoosesZones) else self.cluster
 
 
-def _judge_hooks(
-    facts: InventoryFacts, problems: Sequence[StatusProblem], outdated: Collection[str]
-) -> list[StatusProblem]:
-    """Return the problems for a wait, which lasts until the post-join hooks have passed.
+def _excuse_hooks(document: Status, outdated: Collection[str]) -> Status:
+    """Return the document for a wait, in which the post-join hooks of `outdated` machines are only notes.
 
-    The hooks of `outdated` machines do not count: their cure is a replacement, so they must not block `roll`.
+    Their cure is a replacement, so they must not block `roll`.
     """
-    running = [advise(facts, problem) for problem in find_running_hooks(facts)]
-    codes = (HOOK_FAILED, HOOK_RUNNING)
-    return [entry for entry in (*problems, *running) if entry["code"] not in codes or entry["node"] not in outdated]
+    problems = []
+    notes = list(document["notes"])
+    for entry in document["problems"]:
+        if entry["code"] in (HOOK_FAILED, HOOK_RUNNING) and entry["node"] in outdated:
+            fix = "this machine is outdated, so its hooks stay as they are until `roll` replaces it"
+            notes.append({"code": entry["code"], "node": entry["node"], "message": entry["message"], "fix": fix})
+        else:
+            problems.append(entry)
+    return {**document, "problems": problems, "notes": notes, "healthy": not problems}

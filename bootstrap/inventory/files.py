@@ -26,9 +26,11 @@ MOMENTS = tuple(HooksBlock.fields)  # the keys of `hooks`, such as pre_join
 _HOOK_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 # The headers of cloud-init's formats that are no scripts. A `#!` line before them does not change that.
 _CLOUD_INIT = re.compile(
-    r"(#!.*\n)?\s*(#cloud-config[\w-]*\s*$|## *template: *jinja|#include(-once)?\s+https?://|content-type: *multipart/)",
+    r"(#!.*\n)?\s*(#cloud-config[\w-]*\s*$|## *template: *jinja|#include(-once)?\s+https?://"
+    r"|([\w-]+:.*\n)*content-type: *multipart/)",
     re.IGNORECASE | re.MULTILINE,
 )
+_MULTIPART = re.compile(r"^content-type: *multipart/", re.IGNORECASE | re.MULTILINE)
 
 
 def check_files(draft: Draft) -> Iterator[Flaw]:
@@ -122,7 +124,10 @@ def _check_hook(draft: Draft, loc: Loc, path: str) -> Iterator[Flaw]:
         yield Flaw("E051", loc, what, SECRET_HINT)
     if text is not None and _CLOUD_INIT.match(text):
         what = f"{quoted(path)} is a file for cloud-init, but a hook must be a script"
-        yield Flaw("E022", loc, what, "list its packages in `os.packages`, and write its commands as a shell script")
+        hint = "list its packages in `os.packages`, and write its commands as a shell script"
+        if _MULTIPART.search(text):
+            hint = f"save each script in it as a hook of its own; for a cloud-config part, {hint}"
+        yield Flaw("E022", loc, what, hint)
     elif text is not None and not text.startswith("#!"):
         yield Flaw("W070", loc, f"{quoted(path)} has no #! line and runs with /bin/sh", "start it with #!/bin/sh")
 

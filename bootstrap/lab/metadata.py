@@ -21,7 +21,7 @@ from typing import Any, Protocol
 
 from bootstrap.errors import BootstrapError
 from bootstrap.lab.records import HostRecord
-from bootstrap.lab.roster import Roster, read_boot_failure
+from bootstrap.lab.roster import Roster, read_boot_lines
 
 HEADER = "x-bootstrap-metadata"
 JSON = "application/json"
@@ -160,13 +160,12 @@ def _instances(host: HostRecord, roster: Roster) -> Response:
 
 
 def _console(host: HostRecord, roster: Roster, instance: str) -> Response:
-    """Return to a manager what a cloud's console would say about a failed boot. A local host has no console."""
+    """Return to a manager what a cloud's console would say about a boot. A local host has no console."""
     if host.role != "manager":
         return plain(403, "only managers may read consoles")
     for listed in roster.hosts():
         if listed.instance == instance:
-            failure = read_boot_failure(roster.folder / "hosts" / listed.hostname)
-            return document({"text": failure.line if failure else ""})
+            return document({"text": read_boot_lines(roster.folder / "hosts" / listed.hostname)})
     return plain(404, "no such instance")
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
-from bootstrap.agent.protocol.boots import FAILURE_FILE, BootFailure, parse_record
+from bootstrap.agent.protocol.boots import FAILURE_FILE, STEP_FILE
 from bootstrap.lab.paths import RECORD
 from bootstrap.lab.records import HostRecord, LanRecord, load_groups, load_host, require_lan
 
@@ -66,13 +66,16 @@ def used_addresses(folder: Path) -> tuple[str, ...]:
     return tuple(dict.fromkeys(re.findall(r"\|-- (\S+)\n +/32 host LOCAL", table)))
 
 
-def read_boot_failure(folder: Path) -> BootFailure | None:
-    """Return the step of the host's boot that has failed, or None; `folder` is the host's directory."""
-    try:
-        with Path(f"/proc/{_find_init(folder)}/root{FAILURE_FILE}").open(errors="replace") as file:
-            return parse_record(file.readline(1024))
-    except (OSError, IndexError):
-        return None
+def read_boot_lines(folder: Path) -> str:
+    """Return what a cloud's console would say about the steps of the host's boot; `folder` is the host's directory."""
+    lines = []
+    for path in (STEP_FILE, FAILURE_FILE):
+        with (
+            suppress(OSError, IndexError),
+            Path(f"/proc/{_find_init(folder)}/root{path}").open(errors="replace") as file,
+        ):
+            lines.append(file.readline(1024).rstrip() + "\n")
+    return "".join(lines)
 
 
 class Roster:

@@ -17,7 +17,9 @@ from tests.fakes.machine_report import machine_state
 from tests.fakes.provider import FakeProvider, FakeRunner
 
 EARLY = BootFailure("pre-docker.01-ca.sh", 1)
-FAILED_HOOK = machine_state(failed_hook=BootFailure("post-join.01-monitoring.sh", 1).line.strip(), has_due_hooks=True)
+FAILED_HOOK = machine_state(
+    failed_hook=BootFailure("post-join.01-monitoring.sh", 1).line.strip(), due_hook="post-join.01-monitoring.sh"
+)
 HOOKS = Hooks(post_join=(Hook("monitoring.sh", "#!/bin/sh\n"),))
 OUTPUT = "first\n+ PASSWORD=hunter2000\n\ncurl https://me:s3cret@ca.test\x1b[0m\nhunter2000 is refused\n"
 
@@ -71,6 +73,18 @@ def test_a_console_that_cannot_be_read_leaves_the_other_problems(cluster, monkey
     assert [problem["code"] for problem in session.status()["problems"]] == ["pool_short"]
 
 
+def test_a_step_that_hangs_is_named(cluster, monkeypatch):
+    session, world, worker = cluster
+    del world.nodes[worker]
+    change(world, worker, step="", age=80.0)
+    console = "bootstrap-boot: agent began\r\nbootstrap-boot: pre-docker.01-ca.sh began\r\n"
+    monkeypatch.setattr(FakeProvider, "read_console", lambda *_: console, raising=False)
+
+    (problem,) = session.status()["problems"]
+
+    assert f"{worker} (waits for its pre_docker hook ca.sh, 80 s old)" in problem["message"]
+
+
 def test_the_wait_for_a_new_swarm_names_the_step(cluster):
     session, world, _ = cluster
     for name in list(world.nodes):
@@ -103,14 +117,16 @@ def test_a_post_join_hook_fails_a_wait_unless_its_machine_is_to_be_replaced(clus
 
     monkeypatch.setattr(FakeProvider, "outdated", lambda _: [Outdated(worker, "another hook")])
     assert session.status()["healthy"]
+    assert "hook monitoring.sh has failed" in session.status()["notes"][-1]["message"]
     assert [problem["code"] for problem in session.survey().document["problems"]] == ["hook_failed"]
 
 
 def test_a_wait_lasts_until_a_post_join_hook_has_passed(cluster, monkeypatch):
     session, world, worker = cluster
-    world.reports[worker] = machine_state(has_due_hooks=True)
-    assert f"{worker}: its post_join hooks have not ended yet" in ended(session, 10)[0].what
-    assert session.survey().document["healthy"]
+    world.reports[worker] = machine_state(due_hook="post-join.01-monitoring.sh")
+    assert f"{worker}: its post_join hook monitoring.sh has not ended yet" in ended(session, 10)[0].what
+    (problem,) = session.survey().document["problems"]
+    assert (problem["code"], problem["needs_action"]) == ("hook_running", False)
 
     after(session, 40, monkeypatch, lambda: world.reports.update({worker: machine_state()}))
     list(session.wait_healthy(60))
@@ -119,7 +135,7 @@ def test_a_wait_lasts_until_a_post_join_hook_has_passed(cluster, monkeypatch):
 
 def test_a_machine_is_in_service_at_the_first_outcome_of_its_hooks(cluster, monkeypatch):
     session, world, worker = cluster
-    world.reports[worker] = machine_state(has_due_hooks=True)
+    world.reports[worker] = machine_state(due_hook="post-join.01-monitoring.sh")
     after(session, 20, monkeypatch, lambda: world.reports.update({worker: FAILED_HOOK}))
 
     list(session.wait_in_service(lambda _: [worker], 60))

@@ -31,7 +31,7 @@ def machine_state(**changed):
         "unmanaged": {},
         "hidden_routes": [],
         "failed_hook": "",
-        "has_due_hooks": False,
+        "due_hook": "",
         **changed,
     }
 

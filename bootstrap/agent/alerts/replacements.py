@@ -48,6 +48,8 @@ def follow_machines(
         instance = node["instance"] or node["labels"].get(LABEL_INSTANCE)
         if instance and instance not in working:
             lost.setdefault(instance, {"hostname": node["hostname"], "pool": node["pool"] or "", "at": now})
+            if node["state"] == "down" and node["machine"] == "running":
+                lost[instance] = {**lost[instance], "has_hung": True}
 
     # 2. Replaced: the event waits for the all-clear of the machine's own incident, and until its node is removed.
     # A subject names what an incident is about. A node without an `instance` has lost its machine.
@@ -120,6 +122,9 @@ def _is_replaced(facts: Facts, instance: str, machine: LostMachine, now: float) 
 def _describe(machines: list[LostMachine]) -> list[str]:
     """Return a list with the text of one event for all these machines; [] if there are none."""
     names = shorten_list(machine["hostname"] for machine in machines)
+    hung = [machine["hostname"] for machine in machines if machine.get("has_hung")]
     if len(machines) > 1:
-        return [f"{len(machines)} machines were replaced automatically: {names}"]
-    return [f"machine {names} was replaced automatically"] if machines else []
+        cause = f"; {shorten_list(hung)} ran, but did not respond to the managers" if hung else ""
+        return [f"{len(machines)} machines were replaced automatically: {names}{cause}"]
+    cause = ": it ran, but its node was down" if hung else ""
+    return [f"machine {names} was replaced automatically{cause}"] if machines else []

@@ -15,6 +15,8 @@ from bootstrap.agent.protocol.text import format_stamp
 from bootstrap.agent.swarm import ledger
 
 if TYPE_CHECKING:
+    from typing import NotRequired
+
     from bootstrap.agent.protocol.status import ProblemEntry
 
 
@@ -60,6 +62,7 @@ class LostMachine(TypedDict):
     hostname: str
     pool: str
     at: float
+    has_hung: NotRequired[bool]  # its node was down while the machine ran
 
 
 class Ledger(TypedDict):

@@ -14,12 +14,11 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import Unavailable
 from bootstrap.agent.files import read_file
 from bootstrap.agent.health import Facts
-from bootstrap.agent.health.boots import select_late
+from bootstrap.agent.health.boots import add_console, select_late
 from bootstrap.agent.health.nodes import UPKEEP_TIME
 from bootstrap.agent.health.observed import Instance, Silence, SwarmView
 from bootstrap.agent.health.status import describe_cluster, unlisted_machines
-from bootstrap.agent.metadata import Machine, find_boot_failure, list_machines, parse
-from bootstrap.agent.protocol.boots import BootFailure
+from bootstrap.agent.metadata import Machine, list_machines, parse
 from bootstrap.agent.protocol.control import Control
 from bootstrap.agent.protocol.names import DETACHED, LABEL_ZONE
 from bootstrap.agent.protocol.outline import MANAGERS, Outline, Role
@@ -41,7 +40,7 @@ class Surveyor:
         self._outline = outline
         self._started: dict[str, float] | None = None  # Unix times by instance; None before the first list
         self._run_since: float | None = None  # when the present run was first seen
-        self._failures: dict[str, BootFailure | None] = {}  # by instance, for the machines that have not joined
+        self._consoles: dict[str, str] = {}  # by instance, for the machines that have not joined
         self._sizes: dict[str, int] = {}  # by pool: the wanted size in the provider's last answer
         self._short: dict[str, tuple[int, float]] = {}  # by pool that lacks machines: (its machines, since when)
 
@@ -119,11 +118,11 @@ class Surveyor:
         While a console cannot be read, its last failure stays, so that there is no false all-clear.
         """
         late = select_late(instances, {node["instance"] for node in view.nodes}) if isinstance(view, SwarmView) else []
-        self._failures = {machine.id: self._failures.get(machine.id) for machine in late}
+        self._consoles = {machine.id: self._consoles.get(machine.id, "") for machine in late}
         for machine in late:
             with suppress(Unavailable):
-                self._failures[machine.id] = find_boot_failure(self._context.metadata, machines[machine.id])
-        return [replace(machine, failure=self._failures.get(machine.id)) for machine in instances]
+                self._consoles[machine.id] = self._context.metadata.read_console(machines[machine.id])
+        return [add_console(machine, self._consoles.get(machine.id, "")) for machine in instances]
 
     def _add_uncounted(
         self, instances: list[Instance], machines: Mapping[str, Machine], sizes: Mapping[str, int]

@@ -23,6 +23,7 @@ from functools import cached_property
 from typing import Any, NamedTuple, Protocol, TypeVar, cast
 
 from bootstrap.agent.health.observed import Instance, Silence, SwarmView
+from bootstrap.agent.protocol.boots import describe_step
 from bootstrap.agent.protocol.control import DESTROYED, NO_CONTROL, Control
 from bootstrap.agent.protocol.machine import MachineState
 from bootstrap.agent.protocol.outline import Outline, Timeouts
@@ -79,6 +80,8 @@ def may_respond(machine: Instance) -> bool:
 
 def doing(machine: Instance) -> str:
     """Return the step of the machine's first boot in words, or its state if the step is unknown."""
+    if machine.running_step and machine.step != "joined":
+        return f"waits for {describe_step(machine.running_step)}"
     return _STEP_PHRASES.get(machine.step) or machine.state
 
 

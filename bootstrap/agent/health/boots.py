@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
 
 from bootstrap.agent.health import Facts, Passing, Problem, uptime
 from bootstrap.agent.health.observed import Instance, SwarmView
-from bootstrap.agent.protocol.boots import MAX_ASKED, BootFailure, parse_record
+from bootstrap.agent.protocol.boots import MAX_ASKED, RESTARTS, BootFailure, parse_console, parse_record, parse_running
 
 BOOT_FAILED = "boot_failed"
 HOOK_FAILED = "hook_failed"
@@ -19,6 +20,11 @@ def select_late(machines: Iterable[Instance], joined: Collection[str | None]) ->
     """Return the machines whose console is worth reading, the oldest first. `joined` has the instances of the nodes."""
     running = (machine for machine in machines if machine.state == "running" and uptime(machine) >= _MIN_UPTIME)
     return sorted((machine for machine in running if machine.id not in joined), key=uptime, reverse=True)[:MAX_ASKED]
+
+
+def add_console(machine: Instance, text: str) -> Instance:
+    """Return the machine with what its console says about its boot."""
+    return replace(machine, failure=parse_console(text), running_step=parse_running(text))
 
 
 def list_failed(machines: Iterable[Instance], joined: Collection[str | None]) -> list[tuple[Instance, BootFailure]]:
@@ -39,6 +45,8 @@ def find_failed_boots(facts: Facts) -> Iterator[Problem]:
 def _describe(facts: Facts, name: str, failure: BootFailure) -> tuple[str, str, Passing | None]:
     """Return the message, the fix and the grace period of a problem."""
     fix = f"run `{facts.command('logs', name)}` to see its output, and correct the cause"
+    if failure.kind == RESTARTS:
+        fix = "let the hook restart the machine only once, for example by creating a file first and testing for it"
     if facts.outline.by_hosts:
         fix += f"; then run `{facts.up}`"
     else:

@@ -71,6 +71,7 @@ class Instance:
     uptime: float | None = field(default=None, compare=False)
     data_path: str = ""
     failure: BootFailure | None = None
+    running_step: str = ""  # of its boot script, or a hook, if it has not joined; read like `failure`
     uncounted: str = ""
     other_group: str = ""  # if it is FOREIGN
 

@@ -40,6 +40,7 @@ class Worker:
     is_watched: bool = False  # whether this leader has seen it in an earlier round
     is_uncounted: bool = False  # a person has set it aside in the cloud, or it belongs to another group
     failure: BootFailure | None = None  # the step of its boot that has failed, if it has not joined
+    running_step: str = ""  # the step that has begun last, likewise
     since: float | None = None  # since when it has been running without a working node, by the monotonic clock
 
     @property

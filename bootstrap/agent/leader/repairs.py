@@ -12,8 +12,8 @@ from contextlib import suppress
 from bootstrap.agent.context import Context
 from bootstrap.agent.data_guard import list_kept_machines
 from bootstrap.agent.errors import AgentError, Unavailable, explain, log
-from bootstrap.agent.metadata import Machine, MetadataDenied, find_boot_failure
-from bootstrap.agent.protocol.boots import MAX_ASKED
+from bootstrap.agent.metadata import Machine, MetadataDenied
+from bootstrap.agent.protocol.boots import MAX_ASKED, describe_step, parse_console, parse_running
 from bootstrap.agent.protocol.control import BrokenMachine, Control, RepairRule, RepairSeries
 from bootstrap.agent.protocol.names import LABEL_HOLD
 from bootstrap.agent.store import control as rules
@@ -74,11 +74,13 @@ class Repairs:
         slow = []
         for worker in broken:
             worker.failure = None
-            if not worker.nodes and self._measure(worker) >= min(_USUAL_BOOT_TIME, _rule(control, worker)["after"]):
+            if not worker.nodes and self._measure(worker) >= _find_reading_time(_rule(control, worker)):
                 slow.append(worker)
         for worker in slow[:MAX_ASKED]:
             with suppress(Unavailable):
-                worker.failure = find_boot_failure(self._context.metadata, worker.machine)
+                console = self._context.metadata.read_console(worker.machine)
+                worker.failure = parse_console(console)
+                worker.running_step = parse_running(console)
 
     def _is_late(self, control: Control, worker: Worker) -> bool:
         """Return False for a machine that may still be booting as usual."""
@@ -96,7 +98,8 @@ class Repairs:
             failing = min(seconds, self._context.clock.wall() - worker.failure.since)  # its clock can be wrong
             is_due = failing >= rule["after"] or seconds >= rule["after"] + 2 * rule["boot"]
             return f"{worker.failure.describe()}, and it has run for {seconds:.0f} s without joining" if is_due else ""
-        return f"it has run for {seconds:.0f} s without joining the swarm" if seconds >= 2 * rule["boot"] else ""
+        hangs = f"; {describe_step(worker.running_step)} has not ended" if worker.running_step else ""
+        return f"it has run for {seconds:.0f} s without joining the swarm{hangs}" if seconds >= 2 * rule["boot"] else ""
 
     def _is_successor(self, series: RepairSeries | None, worker: Worker) -> bool:
         """Return whether the worker has started after the first repair of the series, and has never worked for long."""
@@ -191,6 +194,11 @@ def _find_rule(control: Control, worker: Worker) -> RepairRule | None:
 
 def _rule(control: Control, worker: Worker) -> RepairRule:
     return control["pools"][worker.machine.pool]["repair"]
+
+
+def _find_reading_time(rule: RepairRule) -> float:
+    """Return the seconds after which a machine's console is read, which is before its earliest repair."""
+    return min(_USUAL_BOOT_TIME, rule["after"], 2 * rule["boot"])
 
 
 def _has_changed(worker: Worker, present: list[Node]) -> bool:

@@ -9,6 +9,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.errors import RETRYABLE, AgentError, explain, log
 from bootstrap.agent.files import read_file, replace_file
 from bootstrap.agent.metadata import Machine
+from bootstrap.agent.protocol.boots import JOIN, TIMEOUT
 from bootstrap.agent.protocol.names import HOOK_TIMEOUT, PROXY_FILE, STEPS_FOLDER
 
 from . import failures
@@ -31,15 +32,21 @@ def run_hooks(context: Context, moment: str, me: Machine) -> None:
 
 def run_hook(context: Context, path: str, me: Machine) -> None:
     """Run one script, and record its outcome if it is a step of the boot. Raises AgentError if it fails."""
-    step = _name_step(path)
+    step = name_step(path)
+    if step.startswith(PRE_JOIN):
+        failures.begin_step(context, step)
     code = _run_script(context, path, me)
     if code == "0":
         failures.pass_steps(context, step)
+        if step.startswith(PRE_JOIN):
+            failures.begin_step(context, JOIN)
         return
+    kind = TIMEOUT if code == TIMEOUT else ""
+    outcome = f"timed out after {HOOK_TIMEOUT} s" if kind else f"ended with {code}"
     if not step.startswith(PRE_DRAIN):
-        failures.fail_step(context, step, _read_output(context, step) or f"it ended with {code}")
+        failures.fail_step(context, step, _read_output(context, step) or f"it {outcome}", kind)
     fix = f"see its output in {STEPS_FOLDER}/{step} on this machine"
-    raise AgentError(f"the hook {step} ended with {code}", where=path, fix=fix, code="hook_failed")
+    raise AgentError(f"the hook {step} {outcome}", where=path, fix=fix, code="hook_failed")
 
 
 def start_hooks(context: Context, moment: str, me: Machine) -> Thread:
@@ -65,14 +72,14 @@ def find_hooks(context: Context, moment: str) -> list[str]:
     return [os.path.join(folder, name) for name in sorted(os.listdir(folder))]
 
 
-def _name_step(path: str) -> str:
+def name_step(path: str) -> str:
     """Return the name of a script's step, such as `pre-join.01-routes.sh`."""
     folder, name = os.path.split(path)
     return f"{os.path.basename(folder)}.{name}"
 
 
 def _run_script(context: Context, path: str, me: Machine) -> str:
-    """Run a script with the facts about the machine in its environment. Returns its exit code, or an error's name.
+    """Run a script with the facts about the machine in its environment. Returns its exit code, TIMEOUT, or an error's name.
 
     Its output goes to a file, because a process that it leaves behind would keep the connection of a verb open.
     """
@@ -80,7 +87,7 @@ def _run_script(context: Context, path: str, me: Machine) -> str:
 
     environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root"}
     facts = {f"BOOTSTRAP_{key.upper()}": value for key, value in me._asdict().items() if key not in _INTERNAL}
-    step = _name_step(path)
+    step = name_step(path)
     log(f"hook {step}")
     try:
         with _open_output(context, step) as output:
@@ -93,7 +100,9 @@ def _run_script(context: Context, path: str, me: Machine) -> str:
                 timeout=HOOK_TIMEOUT,
                 check=False,
             )
-    except (OSError, subprocess.TimeoutExpired) as error:
+    except subprocess.TimeoutExpired:
+        return TIMEOUT
+    except OSError as error:
         return type(error).__name__
     return str(done.returncode)
 

@@ -8,10 +8,14 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+from .names import HOOK_TIMEOUT
+
 # Has a line such as `bootstrap-boot: engine failed since 1800000000`, and then the step's last output. On a cloud, that
 # line and the later `bootstrap-boot: engine passed` are also printed on the console, which needs neither an engine nor
 # a permission. The output never goes there.
 FAILURE_FILE = "/var/lib/bootstrap/failed"
+# Has a line such as `bootstrap-boot: engine began`, so that a step that hangs can be named. It is printed there too.
+STEP_FILE = "/run/bootstrap/step"
 CONSOLE_BYTES = 64 << 10  # of a console's end, in which the lines are searched
 MAX_ASKED = 20  # machines whose console is read in one round; if more are late, they have a common cause
 JOIN = "join"
@@ -21,8 +25,18 @@ _STEPS = {
     "engine": "the installation or start of its engine",
     JOIN: "its join",
 }
+TIMEOUT = "timeout"
+RESTARTS = "restarts"
+_OUTCOMES = {  # by the kind of a failure
+    "": "has failed",
+    TIMEOUT: f"has timed out after {HOOK_TIMEOUT} s",
+    RESTARTS: "keeps restarting the machine, and is not run again",
+}
 _STEP = rf"{'|'.join(_STEPS)}|(?:pre-docker|pre-join|post-join)\.[\w.-]{{1,128}}"
-_LINE = re.compile(rf"bootstrap-boot: ({_STEP}) (?:passed|failed since (\d{{1,12}}))\r*\n", re.ASCII)
+_LINE = re.compile(
+    rf"bootstrap-boot: ({_STEP}) (?:passed|failed since (\d{{1,12}})(?: ({TIMEOUT}|{RESTARTS}))?)\r*\n", re.ASCII
+)
+_BEGIN = re.compile(rf"bootstrap-boot: ({_STEP}) began\r*\n", re.ASCII)
 
 
 class BootFailure(NamedTuple):
@@ -30,10 +44,11 @@ class BootFailure(NamedTuple):
 
     step: str  # a key of `_STEPS`, or a hook such as `pre-join.01-routes.sh`
     since: int
+    kind: str = ""  # TIMEOUT or RESTARTS; empty if it has ended with an error
 
     @property
     def line(self) -> str:
-        return f"bootstrap-boot: {self.step} failed since {self.since}\n"
+        return f"bootstrap-boot: {self.step} failed since {self.since} {self.kind}".rstrip() + "\n"
 
     @property
     def is_after_join(self) -> bool:
@@ -41,9 +56,23 @@ class BootFailure(NamedTuple):
 
     def describe(self) -> str:
         """Return a sentence about the machine, such as `its pre_join hook routes.sh has failed`."""
-        moment, _, numbered = self.step.partition(".")
-        hook = f"its {moment.replace('-', '_')} hook {numbered.partition('-')[2]}"
-        return f"{_STEPS.get(self.step, hook)} has failed"
+        return f"{describe_step(self.step)} {_OUTCOMES[self.kind]}"
+
+
+def describe_step(step: str) -> str:
+    """Return a step in words, such as `its pre_join hook routes.sh`."""
+    moment, _, numbered = step.partition(".")
+    return _STEPS.get(step, f"its {moment.replace('-', '_')} hook {numbered.partition('-')[2]}")
+
+
+def announce_begin(step: str) -> str:
+    return f"bootstrap-boot: {step} began\n"
+
+
+def parse_running(text: str) -> str:
+    """Return the last step that a console says has begun; "" if there is none, or if only the join is left."""
+    steps = _BEGIN.findall(text)
+    return steps[-1] if steps and steps[-1] != JOIN else ""
 
 
 def announce_pass(step: str) -> str:
@@ -53,9 +82,9 @@ def announce_pass(step: str) -> str:
 def parse_console(text: str) -> BootFailure | None:
     """Return the last failure that a console announces, unless its step has passed since."""
     failure = None
-    for step, since in _LINE.findall(text):
+    for step, since, kind in _LINE.findall(text):
         if since:
-            failure = BootFailure(step, int(since))
+            failure = BootFailure(step, int(since), kind)
         elif failure and failure.step == step:
             failure = None
     return failure

@@ -58,7 +58,7 @@ FORM = {
     "unmanaged": (None, _UNMANAGED),
     "hidden_routes": [{"bridge": str, "subnet": str, "route": str}],
     "failed_hook": str,
-    "has_due_hooks": bool,
+    "due_hook": str,
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),

@@ -142,7 +142,7 @@ class MachineState(TypedDict):
     unmanaged: dict[str, UnmanagedPlace] | None  # the first ones, by volume or path; None if they are unknown
     hidden_routes: list[HiddenRoute]
     failed_hook: str  # the line of protocol/boots.py for a post-join hook that has not passed yet, or empty
-    has_due_hooks: bool  # it has post-join hooks, and they have not all passed for this node yet
+    due_hook: str  # the step of the first post-join hook that has not passed for this node, or empty
 
 
 class TaskUsage(TypedDict):

@@ -8,13 +8,13 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from bootstrap.agent.health import MAX_LISTED, Passing, Problem
-from bootstrap.agent.health.boots import BOOT_FAILED, HOOK_FAILED, list_failed, select_late
+from bootstrap.agent.health.boots import BOOT_FAILED, HOOK_FAILED, add_console, list_failed, select_late
 from bootstrap.agent.health.uncounted import list_exempt
-from bootstrap.agent.protocol.boots import FAILURE_FILE, parse_console
+from bootstrap.agent.protocol.boots import FAILURE_FILE, describe_step
 from bootstrap.agent.protocol.status import ProblemEntry
 from bootstrap.agent.protocol.text import printable, strip_access
 from bootstrap.apps.facts import InventoryFacts
@@ -46,7 +46,7 @@ class BootReader:
         if not isinstance(self.provider, HasConsoles):
             return list(machines)
         consoles = self._ask("console", self.provider.read_console, select_late(machines, joined))
-        return [replace(machine, failure=parse_console(consoles.get(machine.hostname, ""))) for machine in machines]
+        return [add_console(machine, consoles.get(machine.hostname, "")) for machine in machines]
 
     def add_output(self, problems: Sequence[_Entry], machines: Sequence[Instance]) -> list[_Entry]:
         """Return the problems, in which the first failed steps end with their last lines."""
@@ -95,11 +95,13 @@ def find_running_hooks(facts: InventoryFacts) -> Iterator[Problem]:
         if node["state"] != "ready" or node["machine"] != "running" or name in exempt:
             continue
         if report := facts.reports_by_name.get(name):
-            is_running = report["has_due_hooks"] and not report["failed_hook"]
+            is_running = bool(report["due_hook"]) and not report["failed_hook"]
+            message = f"{describe_step(report['due_hook'])} has not ended yet"
         else:
             pool = facts.cluster.pool(node["pool"] or "")
             age = facts.age(node["joined_at"])
             is_running = bool(pool and pool.hooks.post_join) and age is not None and age < FIRST_REPORT_TIMEOUT
+            message = "its post_join hooks have not ended yet"
         if is_running:
-            fix = f"run `{facts.command('logs', name)}` to see their output"
-            yield Problem("hook_running", name, "its post_join hooks have not ended yet", fix, Passing(math.inf))
+            fix = f"run `{facts.command('logs', name)}` to see the output"
+            yield Problem("hook_running", name, message, fix, Passing(math.inf))

@@ -19,12 +19,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import ClassVar
 
+from bootstrap.agent.protocol.boots import parse_console, parse_running
 from bootstrap.agent.protocol.polling import SystemClock, polls
 from bootstrap.checkpoint import reach
 from bootstrap.errors import BootstrapError
 from bootstrap.lab import cgroups, disk, host, image, lan, paths, power, records, state, sysctl
 from bootstrap.lab.records import GroupRecord, HostRecord
-from bootstrap.lab.roster import read_boot_failure
+from bootstrap.lab.roster import read_boot_lines
 from bootstrap.model.cluster import Role
 from bootstrap.model.resource import Resource
 from bootstrap.providers.base import Instance
@@ -225,6 +226,7 @@ def describe(record: HostRecord, group: GroupRecord | None) -> Instance:
         machine_state = "terminating"
     else:
         machine_state = "running" if running else "stopped"
+    boot_lines = read_boot_lines(state.folder(record)) if running else ""
     return Instance(
         id=record.instance,
         hostname=record.hostname,
@@ -235,7 +237,8 @@ def describe(record: HostRecord, group: GroupRecord | None) -> Instance:
         state=machine_state,
         age=age(record.created),
         step=step(record) if running else "",
-        failure=read_boot_failure(state.folder(record)) if running else None,
+        failure=parse_console(boot_lines),
+        running_step=parse_running(boot_lines),
         disk=record.data.partition(".")[0],
         uptime=state.uptime(record) if running else None,
     )

@@ -148,12 +148,13 @@ def test_a_worker_stays_if_it_has_not_reported_its_containers(fleet, report):
 
 
 def test_a_slow_boot_gets_twice_its_timeout(fleet):
+    vars(fleet.leader.metadata)["read_console"] = lambda _: "bootstrap-boot: pre-docker.01-ca.sh began\n"
     slow = fleet.boot_broken()
     fleet.run(2 * BOOT - 5)
     assert fleet.replaced == []
     fleet.run(40)
     assert fleet.replaced == [slow]
-    assert "without joining the swarm" in fleet.events()[0][2]
+    assert "without joining the swarm; its pre_docker hook ca.sh has not ended" in fleet.events()[0][2]
 
 
 def fail_boot(fleet, since):

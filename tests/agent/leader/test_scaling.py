@@ -164,7 +164,9 @@ class Cloud:
             running.append(_task(node))
         self.swarm.tasks[:] = running + jobs
         self.swarm.services[0]["Spec"]["Mode"] = {"Replicated": {"Replicas": self.replicas}}
-        report = json.dumps(machine_report(anonymous=self.anonymous, unmanaged=self.unmanaged, volumes={"api": bool(self.anonymous)}))
+        report = json.dumps(
+            machine_report(anonymous=self.anonymous, unmanaged=self.unmanaged, volumes={"api": bool(self.anonymous)})
+        )
         for key in able:
             self.inbox.put(key, report.encode())
 

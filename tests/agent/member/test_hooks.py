@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from bootstrap.agent import this_node
 from bootstrap.agent.errors import AgentError
 from bootstrap.agent.member import failures, hooks
-from bootstrap.agent.member.post_join import PostJoin, is_due
-from bootstrap.agent.protocol.boots import FAILURE_FILE, parse_console
+from bootstrap.agent.member.post_join import PostJoin, find_due
+from bootstrap.agent.protocol.boots import FAILURE_FILE, RESTARTS, parse_console
 from bootstrap.agent.protocol.names import PROXY_FILE, STEPS_FOLDER
 from tests.agent.fakes import Cluster, Host
 
@@ -78,8 +79,9 @@ def test_a_failing_hook_is_announced_without_its_output_until_it_passes(host: Ho
             run(host, hooks.PRE_JOIN)
         host.context.clock.sleep(5)
 
-    assert console.read_text() == f"bootstrap-boot: pre-join.01-a.sh failed since {first}\n"
-    assert Path(host.context.paths.at(FAILURE_FILE)).read_text() == f"{console.read_text()}no route\n"
+    line = f"bootstrap-boot: pre-join.01-a.sh failed since {first}\n"
+    assert console.read_text() == f"bootstrap-boot: pre-join.01-a.sh began\n{line}"
+    assert Path(host.context.paths.at(FAILURE_FILE)).read_text() == f"{line}no route\n"
     add_hook(host, hooks.PRE_JOIN, "01-a.sh", "true")
     run(host, hooks.PRE_JOIN)
     assert (parse_console(console.read_text()), failures.read_failure(host.context)) == (None, None)
@@ -88,13 +90,13 @@ def test_a_failing_hook_is_announced_without_its_output_until_it_passes(host: Ho
 def test_only_the_post_join_hook_that_fails_is_retried(host: Host, tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(threading.Thread, "start", threading.Thread.run)
     ran = tmp_path / "ran"
-    assert not is_due(host.context, "n1")
+    assert not find_due(host.context, "n1")
     add_hook(host, hooks.POST_JOIN, "01-a.sh", f"printf a >>{ran}")
     add_hook(host, hooks.POST_JOIN, "02-b.sh", f"printf b >>{ran}; [ -e {tmp_path}/licence ]")
     add_hook(host, hooks.POST_JOIN, "03-c.sh", f"printf c >>{ran}")
     me = host.context.metadata.identity()
     post_join = PostJoin(host.context)
-    assert is_due(host.context, "n1")
+    assert find_due(host.context, "n1") == "post-join.01-a.sh"
 
     assert [post_join.run(me, "n1"), post_join.run(me, "n1")] == [False, True]  # its group need not wait any more
     assert (ran.read_text(), failures.read_failure(host.context).step) == ("ab", "post-join.02-b.sh")
@@ -107,4 +109,31 @@ def test_only_the_post_join_hook_that_fails_is_retried(host: Host, tmp_path: Pat
     for _ in range(3):
         restarted.run(me, "n1")
     assert (ran.read_text(), failures.read_failure(host.context)) == ("abbbc", None)
-    assert (is_due(host.context, "n1"), is_due(host.context, "n2")) == (False, True)
+    assert (find_due(host.context, "n1"), find_due(host.context, "n2")) == ("", "post-join.01-a.sh")
+
+
+@pytest.mark.parametrize(("ending", "runs", "kind"), [("exit 0", 1, None), ("kill $$", 3, RESTARTS)])
+def test_a_hook_that_restarts_the_machine_does_not_loop(host: Host, tmp_path: Path, monkeypatch, ending, runs, kind):
+    monkeypatch.setattr(threading.Thread, "start", threading.Thread.run)
+    add_hook(host, hooks.POST_JOIN, "01-a.sh", f"printf a >>{tmp_path}/ran; {ending}")
+    me = host.context.metadata.identity()
+
+    for boot in "123456":
+        monkeypatch.setattr(this_node, "boot_id", lambda _, boot=boot: boot)
+        PostJoin(host.context).run(me, "n1")
+
+    failure = failures.read_failure(host.context)
+    assert (len((tmp_path / "ran").read_text()), failure and failure.kind) == (runs, kind)
+    add_hook(host, hooks.POST_JOIN, "01-a.sh", "true")
+    PostJoin(host.context).run(me, "n1")
+    assert (find_due(host.context, "n1"), failures.read_failure(host.context)) == ("", None)
+
+
+def test_a_timeout_is_called_one(host: Host, monkeypatch) -> None:
+    monkeypatch.setattr(hooks, "HOOK_TIMEOUT", 0.05)
+    add_hook(host, hooks.POST_JOIN, "01-a.sh", "echo waiting; exec sleep 30")
+
+    with pytest.raises(AgentError, match="timed out"):
+        run(host, hooks.POST_JOIN)
+
+    assert failures.read_failure(host.context).describe() == "its post_join hook a.sh has timed out after 600 s"

@@ -357,7 +357,7 @@ def test_scale_says_when_the_autoscaler_undoes_it(rule, before, size, expected):
 
 def test_a_failed_hook_of_a_new_machine_is_an_error(invoke: Invoke, running: World, file: Path) -> None:
     line = BootFailure("post-join.01-monitoring.sh", 1).line.strip()
-    running.reports["prod-web-2"] = machine_state(failed_hook=line, has_due_hooks=True)
+    running.reports["prod-web-2"] = machine_state(failed_hook=line, due_hook="post-join.01-monitoring.sh")
 
     result = invoke("scale", file, "web=2")
 
