@@ -96,6 +96,7 @@ class World:
     booted: dict[str, str] = field(default_factory=dict)  # the script of each machine, by instance ID
     backups: dict[str, bytes] = field(default_factory=dict)
     unreachable: set[str] = field(default_factory=set)  # hostnames of machines that the command line cannot reach
+    unmanaged: dict[str, Any] = field(default_factory=dict)  # the answer to `list-unmanaged`, by instance
     reports: dict[str, Any] = field(default_factory=dict)  # of the nodes to the managers, by hostname
     loops: dict[str, Any] = field(default_factory=dict)  # those that are stalled, by hostname
     # The versions of each node's agent by hostname, the present one first. Without an entry, it has this version.
@@ -307,7 +308,7 @@ class FakeRunner:
             world.options = document
             return world.options
         if verb == "list-unmanaged":
-            return {"places": world.reports.get(self.hostname, {}).get("unmanaged") or {}}
+            return {"places": world.unmanaged.get(world.machines[self.hostname].id, {})}
         if verb in {"mounted", "reported-volumes", "list-anonymous", "list-copies", "read-states"}:
             return self._describe_data(verb, document)
         if verb in {"interruptions", "await-tasks", "spread", "failed-tasks", "grace-periods"}:

@@ -6,7 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.agent.protocol.boots import FAILURE_FILE, BootFailure, parse_console, parse_record
+from bootstrap.agent.protocol.boots import (
+    FAILURE_FILE,
+    STEP_FILE,
+    BootFailure,
+    parse_console,
+    parse_record,
+    parse_running,
+)
 from bootstrap.model.cluster import Hook, Hooks, OperatingSystem
 from tests.userdata.cases import pool, script
 from tests.userdata.machine import SHELLS, Machine
@@ -35,14 +42,17 @@ def test_a_hook_has_failed_since_its_first_failure_until_it_passes(machine: Mach
     assert parse_console(console(machine)) == parse_record(record.read_text()) is not None
     assert record.read_text().splitlines()[1:] == ["no certificate"]
     assert "certificate" not in console(machine)
+    step = machine.file(STEP_FILE)
+    assert parse_running(console(machine)) == parse_running(step.read_text()) == "pre-docker.01-ca.sh"
 
     record.write_text(BootFailure("pre-docker.01-ca.sh", 7).line)
     machine.run(text, shell)
-    assert parse_console(console(machine)) == ("pre-docker.01-ca.sh", 7)
+    assert parse_console(console(machine)) == BootFailure("pre-docker.01-ca.sh", 7)
 
     (machine.path / "ca").touch()
     assert machine.run(text, shell).returncode == 0
     assert (parse_console(console(machine)), record.exists()) == (None, False)
+    assert parse_running(console(machine)) == parse_running(step.read_text()) == ""
 
 
 def test_a_refusal_is_recorded_with_its_reason(tmp_path: Path):
@@ -62,4 +72,4 @@ def test_a_mirror_that_fails_for_half_a_minute_is_announced(machine: Machine, fa
 
     assert machine.run(script("local", pool("worker", "image", os=OperatingSystem(packages=("jq",))))).returncode == 0
 
-    assert [line.split()[2] for line in console(machine).splitlines()] == words
+    assert [line.split()[2] for line in console(machine).splitlines() if "began" not in line] == words

@@ -46,10 +46,10 @@ def follow_machines(
     failed = [node for node in facts.nodes if _is_lost(facts, node)]
     for node in failed + _find_removed(facts, earlier):
         instance = node["instance"] or node["labels"].get(LABEL_INSTANCE)
-        if instance and instance not in working:
-            lost.setdefault(instance, {"hostname": node["hostname"], "pool": node["pool"] or "", "at": now})
+        if instance and instance not in working and instance not in lost:
+            lost[instance] = {"hostname": node["hostname"], "pool": node["pool"] or "", "at": now}
             if node["state"] == "down" and node["machine"] == "running":
-                lost[instance] = {**lost[instance], "has_hung": True}
+                lost[instance]["has_hung"] = True
 
     # 2. Replaced: the event waits for the all-clear of the machine's own incident, and until its node is removed.
     # A subject names what an incident is about. A node without an `instance` has lost its machine.

@@ -25,6 +25,7 @@ ROUND = 30
 FIXED = Size.of(2)
 SCALED = Size(1, 4, 2)
 REPLACED = ["machine w1 was replaced automatically"]
+REPAIRED = [f"{REPLACED[0]}: it ran, but its node was down"]
 
 
 class Cloud(Metadata):
@@ -242,7 +243,7 @@ def test_a_repair_asks_for_nothing_and_is_resolved_when_the_successor_has_joined
     cloud.start(instance, hostname)
     assert cloud.run(300) == []
     cloud.join(instance)
-    assert cloud.run(1200) == ["ended", *REPLACED]
+    assert cloud.run(1200) == ["ended", *REPAIRED]
 
 
 def test_a_repair_without_a_successor_is_a_problem_and_gets_no_all_clear():

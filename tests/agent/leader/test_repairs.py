@@ -395,7 +395,7 @@ def test_a_node_that_changes_while_it_is_down_is_still_replaced(fleet):
 @pytest.mark.parametrize("case", ["single task", "unwritten copy"])
 def test_an_old_report_proves_nothing(fleet, case):
     fleet.deploy(**WITHOUT_DATA[case])
-    del fleet.reports[HUNG]
+    fleet.reports[HUNG] = None
     fleet.run(150)
     fleet.hang()
     fleet.run(LONG)

@@ -4,14 +4,14 @@ import pytest
 
 from tests.agent.backups.homes import Volume
 from tests.core.homes.shop import WEB_1, WEB_2
-from tests.fakes.machine_report import machine_state
 
 PLACES = {"pgdata": {"container": "pg", "kind": "local"}}
 
 
 @pytest.fixture
 def with_container(shop):
-    shop.world.reports[WEB_1] = machine_state(unmanaged=PLACES)
+    shop.up()
+    shop.world.unmanaged[shop.world.machines[WEB_1].id] = PLACES
     shop.volumes(WEB_1)["pgdata"] = Volume(files={"rows"})
     return shop
 
@@ -30,6 +30,7 @@ def test_an_empty_volume_keeps_no_machine(with_container):
 
 
 def test_the_leader_knows_the_containers_of_a_node_that_is_down(shop):
+    shop.up()
     entry = {"nodes": "", "data": "it may have data", "stays": "it may have data", "unmanaged": PLACES}
     shop.world.control = {**shop.world.control, "broken": {shop.world.machines[WEB_1].id: entry}}
     shop.set_power(WEB_1, is_on=False)

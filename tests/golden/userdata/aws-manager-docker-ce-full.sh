@@ -103,6 +103,12 @@ begin_step() {
   step=$1
   output=$root/run/bootstrap/output
   rm -f "$output" "$root/run/bootstrap/error"
+  note_step "$step"
+}
+
+note_step() {
+  announce "$1 began"
+  echo "bootstrap-boot: $1 began" 2>/dev/null >"$root/run/bootstrap/step" || :
 }
 
 read_failure() {
@@ -901,6 +907,7 @@ main() {
   begin_step engine
   run_boot_unit
   ensure_engine
+  note_step join
   bring_up_engine
   start_unit docker-swarm-join.service
   start_unit bootstrap-agent.service

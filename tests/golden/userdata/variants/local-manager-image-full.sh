@@ -1,5 +1,5 @@
 # log note_error die refuse put ensure_folder report_progress take_lock detect_system is_prepared mark_prepared
-# begin_step read_failure pass_step fail_step announce end_run save_script leave_to_systemd read_instance
+# begin_step note_step read_failure pass_step fail_step announce end_run save_script leave_to_systemd read_instance
 # forget_other_machine record_instance is_refused limit_download download_from_apt update_apt run_offline_apt
 # run_apt_install download_from_dnf run_dnf_install add_from_apt add_from_dnf is_installed add_packages
 # add_system_packages place_hooks drop_old_hooks run_pre_docker_hooks authorize_keys use_proxies apply_sysctls
@@ -106,6 +106,7 @@ main() {
   begin_step engine
   run_boot_unit
   ensure_engine
+  note_step join
   bring_up_engine
   start_unit docker-swarm-join.service
   start_unit bootstrap-agent.service
