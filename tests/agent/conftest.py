@@ -4,6 +4,8 @@ import ctypes
 import os
 import sys
 
+import pytest
+
 # These import the command line or a simulated cloud.
 NEED_3_11 = [
     "aws", "alerts/test_concerns.py", "alerts/test_snapshots.py", "alerts/test_survey.py", "backups/test_new_volumes.py", "backups/test_schedule.py",
@@ -17,3 +19,9 @@ collect_ignore = NEED_3_11 if sys.version_info < (3, 11) else []
 # The Python of each distribution has this function. conda-forge builds its own for a C library without it.
 if sys.platform == "linux" and not hasattr(os, "memfd_create"):
     os.memfd_create = lambda name: ctypes.CDLL(None).memfd_create(name.encode(), 1)  # MFD_CLOEXEC
+
+
+@pytest.fixture
+def only_tasks(monkeypatch):
+    """For nodes that send no reports: the autoscaler knows that they have no containers outside the swarm."""
+    monkeypatch.setattr("bootstrap.agent.leader.scaling.find_unmanaged_holders", lambda *_: set())

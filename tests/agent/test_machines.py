@@ -12,7 +12,7 @@ from tests.agent.machine import Machine
 from tests.agent.scenarios import CAUGHT
 from tests.chaos import results
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.timeout(1200), pytest.mark.usefixtures("only_tasks")]
 
 EXAMPLES = {"election": 1000, "split": 400, "rotation": 1000, "guard": 1000, "departure": 500}
 SHARE = 200  # of them each change runs one in so many

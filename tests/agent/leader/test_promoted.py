@@ -18,6 +18,8 @@ from tests.agent.leader.test_departure import run_task, seats
 from tests.agent.promotion import promote, with_scaled_pool
 from tests.agent.scenarios import EACH_CALL, Scenario
 
+pytestmark = pytest.mark.usefixtures("only_tasks")
+
 MANAGER = "i-01"
 WORKERS = ("i-02", "i-03")
 
