@@ -15,10 +15,12 @@ from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from bootstrap.agent.leader import scaling
 from tests.agent.machine import Machine
 from tests.agent.machine_election import Election, Split
 from tests.agent.machine_guard import Departure, Guard
@@ -50,7 +52,8 @@ def run(name: str, examples: int, number: int, *, shrink: bool = True) -> None:
         suppress_health_check=list(HealthCheck), report_multiple_bugs=False,
         phases=[Phase.generate, Phase.shrink] if shrink else [Phase.generate],
     )  # fmt: skip
-    run_state_machine_as_test(kind, settings=wanted)
+    with mock.patch.object(scaling, "find_unmanaged_holders", lambda *_: set()):  # its nodes send no reports
+        run_state_machine_as_test(kind, settings=wanted)
 
 
 def pieces(names: list[str], examples: int, first: int) -> Iterator[Piece]:
