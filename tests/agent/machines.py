@@ -52,7 +52,7 @@ def run(name: str, examples: int, number: int, *, shrink: bool = True) -> None:
         suppress_health_check=list(HealthCheck), report_multiple_bugs=False,
         phases=[Phase.generate, Phase.shrink] if shrink else [Phase.generate],
     )  # fmt: skip
-    with mock.patch.object(scaling, "find_unmanaged_holders", lambda *_: set()):  # its nodes send no reports
+    with mock.patch.object(scaling, "find_unmanaged_holders", return_value=set()):  # its nodes send no reports
         run_state_machine_as_test(kind, settings=wanted)
 
 
