@@ -55,6 +55,8 @@ from bootstrap.inventory.rules.https import check_https, normalize_sites
 from bootstrap.inventory.rules.identity import check_backup_identity, check_identities
 from bootstrap.inventory.rules.ingress import check_ingress, choose_ingress
 from bootstrap.inventory.rules.logs import check_logs
+from bootstrap.inventory.rules.schedule import check_schedules
+from bootstrap.inventory.rules.subnets import check_subnets
 from bootstrap.inventory.rules.user_data import check_user_data
 from bootstrap.inventory.schema.blocks import Block
 from bootstrap.inventory.selection import list_foreign
@@ -79,6 +81,7 @@ from bootstrap.model.substituted import Substituted
 RULES: tuple[Callable[[Draft], Iterator[Flaw]], ...] = (
     check_document,
     check_sizes,
+    check_schedules,
     check_zones,
     check_duplicate_hosts,
     check_machines,
@@ -232,13 +235,15 @@ def _interpret(name: str, path: Path, text: str, environ: Mapping[str, str], onl
 def _mark_unread(cluster: Cluster, draft: Draft, report: Report) -> Cluster:
     """Return the cluster with a placeholder for each stack that `--stack` has left out, and that has errors.
 
-    These stacks keep the names of their env files, which no pushed image may contain.
+    These stacks keep the names of their env files, which no pushed image may contain, and whether they need the
+    firewall's rule for encrypted networks.
     """
     env_files = {name: block.env_file or "" for name, block in (draft.file.stacks or {}).items()}
     env_files |= {stack.name: stack.env_file for stack in cluster.stacks}
     names = sorted(str(loc[1]) for loc in report.invalid if loc[0] == "stacks")
     why = "its files or variables are missing"
-    unread = [Stack(name, env_file=env_files.get(name, ""), unread=why) for name in names]
+    encrypting = {stack.name for stack in cluster.stacks if stack.encrypts}
+    unread = [Stack(name, env_file=env_files.get(name, ""), unread=why, encrypts=name in encrypting) for name in names]
     others = [stack for stack in cluster.stacks if stack.name not in names]
     return replace(cluster, stacks=(*unread, *others))
 
@@ -264,6 +269,7 @@ def _size_ingress(cluster: Cluster, draft: Draft, report: Report) -> Cluster:
         needed += count_in_ingress({reading.stack.name: reading.merged for reading in draft.stacks}, cluster)
     cluster = replace(cluster, ingress=choose_ingress(cluster, needed))
     report.add_all(check_ingress(cluster, needed))
+    report.add_all(check_subnets(cluster))
     return cluster
 
 

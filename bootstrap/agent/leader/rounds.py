@@ -124,6 +124,7 @@ class Rounds:
         yield self._renewals.renew_logins
         yield self._placement.delete_versions  # stored versions of services that no rollback needs
         yield self._renewals.copy_certificates
+        yield self._labelling.boot_times.record
         yield partial(remove_expired, self._context)  # leases on stacks
 
         # Changes of the cluster's members.
@@ -214,7 +215,7 @@ class Rounds:
             end_shields(self._context, control, own_id)
 
     def _scale(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines, settled: bool) -> None:
-        """Resize the pools whose size depends on their tasks."""
+        """Resize the pools whose size depends on their tasks or on the time."""
         if not has_scaled_pools(control):
             return
         if self._scaling is None:
@@ -249,5 +250,5 @@ class Rounds:
 
 
 def has_scaled_pools(control: Control) -> bool:
-    """Return whether any pool is scaled by its tasks."""
-    return any(pool.get("scale") for pool in control["pools"].values())
+    """Return whether any pool is scaled by its tasks, or by a schedule."""
+    return any(pool.get("scale") or pool.get("schedule") for pool in control["pools"].values())

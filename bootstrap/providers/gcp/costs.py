@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from math import ceil
 
 from bootstrap.inventory.prices.gcp import LIST_PRICES
@@ -10,11 +11,16 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.costs import Estimate
+from bootstrap.providers.disks import Disk
+from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.gcp.context import settings_of
+from bootstrap.providers.gcp.machines.groups import InstanceGroup
 from bootstrap.providers.gcp.machines.offers import DISK_TYPE, disk_of
+from bootstrap.providers.gcp.machines.templates import InstanceTemplate
 from bootstrap.providers.gcp.network.load_balancer import Address
 from bootstrap.providers.gcp.network.vpc import Router
 from bootstrap.providers.gcp.state.secrets import Secret
+from bootstrap.providers.present_cost import describe_pool, parse_disk, with_pools
 
 MAX_BILLED_MACHINES = 32  # Cloud NAT costs no more for further ones
 MACHINES_PER_ADDRESS = 1008  # of Cloud NAT, with its default of 64 ports for each machine
@@ -23,8 +29,12 @@ VERSIONS_PER_SECRET = 2  # the agent destroys older ones
 
 def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
     settings = settings_of(cluster)
+    # A group on GCP starts only the first of a pool's types.
+    pools = tuple(replace(pool, machines=pool.machines[:1], warm=reserve_of(pool)) for pool in cluster.pools)
+    cluster = replace(cluster, pools=pools)
     estimate = Estimate(cluster, LIST_PRICES, settings.prices or {}, settings.currency)
     estimate.count_disks(disk_of, DISK_TYPE)
+    estimate.count_requests()
     for resource in wanted:
         if isinstance(resource, Router):
             _count_nat(estimate, cluster)
@@ -36,6 +46,20 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
         if pool.public:
             estimate.count("public-address", pool.size.minimum, pool.size.maximum)
     return estimate.finish()
+
+
+def estimate_present_cost(cluster: Cluster, existing: Sequence[Resource], disks: Sequence[Disk]) -> Cost:
+    """Return the cost of the existing resources and data disks."""
+    groups = [resource for resource in existing if isinstance(resource, InstanceGroup)]
+    pools = []
+    for template in existing:
+        if isinstance(template, InstanceTemplate):
+            machines = (template.machine,)
+            disk = parse_disk(template.disk)
+            pools.append(
+                describe_pool(cluster, template.pool, groups, machines=machines, disk=disk, public=template.public)
+            )
+    return estimate_cost(with_pools(cluster, pools, disks), existing)
 
 
 def _count_nat(estimate: Estimate, cluster: Cluster) -> None:
