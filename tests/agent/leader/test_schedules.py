@@ -82,6 +82,13 @@ def test_a_node_with_data_or_a_job_stays_above_the_maximum(cloud, kind):
     assert cloud.workers() == [instance]
 
 
+def test_a_node_stays_for_the_data_of_a_container_outside_the_swarm(cloud):
+    cloud.unmanaged = {"pgdata": {"container": "pg", "kind": "local"}}
+    add_window(cloud, 0, 0, minutes=10)
+    cloud.run(170)
+    assert cloud.size == 1
+
+
 def test_no_machine_leaves_while_a_command_runs(cloud):
     cloud.busy = True
     add_window(cloud, 0, 0, minutes=10)
