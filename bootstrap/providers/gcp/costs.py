@@ -11,7 +11,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Resource
 from bootstrap.model.summary import Cost
 from bootstrap.providers.costs import Estimate
-from bootstrap.providers.disks import Disk
+from bootstrap.providers.disks import Disk, PurgedDisk
 from bootstrap.providers.fleet import reserve_of
 from bootstrap.providers.gcp.context import settings_of
 from bootstrap.providers.gcp.machines.groups import InstanceGroup
@@ -40,11 +40,13 @@ def estimate_cost(cluster: Cluster, wanted: Sequence[Resource]) -> Cost:
             _count_nat(estimate, cluster)
         elif isinstance(resource, Address):  # it is free while the load balancer uses it
             estimate.count("load-balancer", 1)
+        elif isinstance(resource, PurgedDisk) and resource.disk:
+            estimate.count(resource.disk.type, resource.disk.size)
         elif isinstance(resource, Secret):
             estimate.count("secret-version", VERSIONS_PER_SECRET)
     for pool in cluster.groups:
         if pool.public:
-            estimate.count("public-address", pool.size.minimum, pool.size.maximum)
+            estimate.count("public-address", pool.least_with_spare, pool.size.maximum)
     return estimate.finish()
 
 
@@ -65,7 +67,7 @@ def estimate_present_cost(cluster: Cluster, existing: Sequence[Resource], disks:
 def _count_nat(estimate: Estimate, cluster: Cluster) -> None:
     """Add the cost of Cloud NAT, which depends on the number of machines without public addresses."""
     private = [pool for pool in cluster.groups if not pool.public]
-    least = sum(pool.size.minimum for pool in private)
+    least = sum(pool.least_with_spare for pool in private)
     most = sum(pool.size.maximum for pool in private)
     estimate.count("cloud-nat", min(least, MAX_BILLED_MACHINES), min(most, MAX_BILLED_MACHINES))
     estimate.count("public-address", ceil(least / MACHINES_PER_ADDRESS), ceil(most / MACHINES_PER_ADDRESS))

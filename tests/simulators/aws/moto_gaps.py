@@ -13,6 +13,7 @@ from botocore.exceptions import ClientError
 
 from tests.simulators.aws.buckets import NEW
 from tests.simulators.aws.cloud import Cloud, Fault
+from tests.simulators.aws.roles import REMOVED_TWICE
 from tests.simulators.aws.sketch import HOOK, REGION, Sketch
 
 Proof = Callable[[Sketch, Cloud], None]
@@ -87,6 +88,14 @@ def _template_tags(aws: Sketch, _: Cloud) -> None:
     tags = [{"Key": "team", "Value": "ops"}]
     aws.ec2.create_tags(Resources=[created["LaunchTemplate"]["LaunchTemplateId"]], Tags=tags)
     assert aws.ec2.describe_launch_templates(LaunchTemplateNames=["tagged"])["LaunchTemplates"][0].get("Tags") == tags
+
+
+@gap("only 15 launch templates are listed")
+def _many_templates(aws: Sketch, _: Cloud) -> None:
+    data = aws.template()
+    for number in range(16):
+        aws.ec2.create_launch_template(LaunchTemplateName=f"pool-{number}", LaunchTemplateData=data)
+    assert len(aws.ec2.describe_launch_templates()["LaunchTemplates"]) >= 16
 
 
 @gap("an instance does not show its template version")
@@ -252,6 +261,15 @@ def _throttled(aws: Sketch, cloud: Cloud) -> None:
     cloud.faults.add(Fault("throttle", "autoscaling:Describe*", times=2))
     found = aws.groups.describe_auto_scaling_groups()
     assert found["ResponseMetadata"]["RetryAttempts"] == 2
+
+
+@gap(REMOVED_TWICE)
+def _removed_twice(_aws: Sketch, _: Cloud) -> None:
+    iam = boto3.client("iam", region_name=REGION)
+    iam.create_role(RoleName="unused", AssumeRolePolicyDocument="{}")
+    iam.create_instance_profile(InstanceProfileName="empty")
+    with refused("NoSuchEntity"):
+        iam.remove_role_from_instance_profile(InstanceProfileName="empty", RoleName="unused")
 
 
 @gap("new instances are listed at once")

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Self
 
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.gcp.context import GcpContext, settings_of
 
 NAT = {
@@ -85,6 +85,7 @@ class Router(Resource):
     """A Cloud Router, which exists only for Cloud NAT. It carries no traffic itself."""
 
     kind: ClassVar[str] = "router"
+    stage: ClassVar[Stage] = Stage.BILLED
 
     nat: bool = True
     context: GcpContext = field(compare=False, repr=False, kw_only=True)
@@ -92,6 +93,9 @@ class Router(Resource):
     @property
     def after(self) -> tuple[str, ...]:
         return (f"subnetwork/{self.context.cluster}",)
+
+    def describe_new_address(self, old: Self | None) -> str | None:
+        return None if old and old.nat else "the private machines get a new outgoing address, from Cloud NAT"
 
     def create(self) -> None:
         network = network_url(self.context.gcp.project, self.context.cluster)
