@@ -1,13 +1,7 @@
-"""The agent's entry point: run one verb (a subcommand), such as `boot` or `join`.
+"""The agent's entry point, which runs one verb.
 
-On a new machine, systemd runs three verbs: `boot` before Docker's engine starts, `join` until the machine is a node of
-the swarm, and `reconcile`, which stays as the *resident agent* and runs the loops. A host on `ssh` has no cloud identity
-to fetch a join token with, so the command line gives it an *invitation* with the token: that is the verb `admit`.
-
-These four verbs are in this file, and commands/verbs.py runs all others. The four avoid argparse and that module, which
-take longer to import than the rest of the agent. For the same reason, most imports are inside functions.
-
-With `--json`, a verb prints one document on stdout; everything else goes to stderr.
+On a new machine, systemd runs `boot` before the engine starts, `join` until the machine is a node, and `reconcile`,
+which stays as the resident agent.
 """
 
 from __future__ import annotations
@@ -66,6 +60,7 @@ def _prepare_for_tasks(context: Context) -> None:
 
 
 def _admit(context: Context, args: SimpleNamespace) -> Any:
+    """Join with an invitation, because a host on ssh has no cloud identity with which to fetch a token."""
     from .member.admit import admit
 
     return admit(context, read_document(args.input))
@@ -201,6 +196,7 @@ def _wait_for_invitation(context: Context, wake: Event) -> None:
         wake.wait(_NEW_WORKER_DELAY)
 
 
+# These verbs avoid argparse and commands/verbs.py, which take longer to import than the rest of the agent.
 _VERBS = {"boot": _boot, "join": _join, "reconcile": _reconcile, "admit": _admit}
 
 
@@ -223,7 +219,10 @@ def _call(context: Context, args: SimpleNamespace) -> Any:
 
 
 def main(argv: list[str] | None = None, version: str = "source") -> int:
-    """Run one verb. Returns 0 on success, 1 if it failed or was refused; such errors never print a traceback."""
+    """Run one verb. Returns 0 on success, 1 if it failed or was refused; such errors never print a traceback.
+
+    With `--json`, the verb prints one document on stdout. Everything else goes to stderr.
+    """
     args = _parse(sys.argv[1:] if argv is None else argv)
     code, output = _run(args, version, sys.stdin)
     sys.stdout.write(output)

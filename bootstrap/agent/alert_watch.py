@@ -1,18 +1,6 @@
-"""Watch the cluster and send alerts: the leader checks it as `bootstrap status` does, and each manager the quorum.
+"""Watch the cluster and send alerts.
 
-watch_loop.py calls `AlertWatch.tick` every few seconds. When a *round* is due, it runs these steps:
-
-1. A `Surveyor` collects the facts about the cluster.
-2. `concerns` turns them into `Concerns`: the problems by their subject, such as a node. It also names the *scopes*
-   (sources of problems) that have not answered, whose problems therefore do not count as ended.
-3. A `Tracker` updates the *ledger*, which records the open problems and the unsent messages (its `outbox`). A problem
-   gets a message once it has lasted for the setting `after`, in seconds.
-
-A `Sender` then delivers the outbox to the user's URLs. It does not write the ledger: for each request it yields an
-`Edit`, a function that records the result there.
-
-The leader keeps the settings and its ledger in configs of the swarm (`stored.Stored`). These cannot be read without a
-quorum, so each manager has a file with a copy of the settings and a second ledger (`stored.Copy`).
+The leader checks the cluster as `bootstrap status` does, and each manager checks the quorum.
 """
 
 from __future__ import annotations
@@ -155,9 +143,8 @@ class LeaderWatch:
     def _run_round(self) -> None:
         """Find the cluster's problems, and update the ledger with them.
 
-        Nothing is judged while the swarm is created, recovered or destroyed. If the control object, the cluster's
-        shared document, is missing or cannot be read, the round continues with an empty one, and reports that as a
-        problem.
+        Nothing is judged while the swarm is created, recovered or destroyed. If the control object is missing or cannot
+        be read, the round continues with an empty one, and reports that as a problem.
         """
         context = self._context
         # 1. Collect the facts. The report is what this manager would answer to `bootstrap status`.
@@ -224,7 +211,10 @@ def _note_troubles(found: Concerns, now: float) -> None:
 
 
 class QuorumWatch:
-    """Sends an alert when the quorum is lost, and when it is back. Its ledger is a file of this manager."""
+    """Sends an alert when the quorum is lost, and when it is back.
+
+    Its ledger is a file of this manager, because the swarm's configs cannot be read without a quorum.
+    """
 
     def __init__(self, context: Context, copy: stored.Copy, settings: AlertSettings) -> None:
         self._context = context

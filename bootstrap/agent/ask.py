@@ -1,14 +1,6 @@
-"""Pass a command to the *resident agent*, the agent process that always runs on a node.
+"""Pass a command to the resident agent, because most commands take less time than the start of another agent.
 
-This saves time, since most commands take less time than the start of another agent process. The new process calls `ask`
-first, and runs the command itself only if that returns None. The other side of the unix socket is commands/resident.py:
-
-1. The caller sends one line: its version and the arguments, separated by NUL.
-2. If the resident agent takes the command, it answers with one byte, TAKEN or WITH_INPUT.
-3. After WITH_INPUT, the caller sends its stdin. In both cases, it then closes its side for writing.
-4. The resident agent sends the exit code, a newline and the output. A complete answer ends with a newline.
-
-The agent's zipapp imports this file before all others, so it must stay quick to import.
+The zipapp imports this file before all others, so it must stay quick to import.
 """
 
 from __future__ import annotations
@@ -38,7 +30,14 @@ def ask(version: str, argv: list[str], path: str = SOCKET) -> int | None:
 
 
 def fetch(version: str, argv: list[str], path: str = SOCKET) -> tuple[int, bytes] | None:
-    """Return the exit code and the output of a command, or None as for `ask`."""
+    """Return the exit code and the output of a command, or None as for `ask`.
+
+    The exchange with commands/resident.py has these steps:
+    1. The caller sends one line: its version and the arguments, separated by NUL.
+    2. If the resident agent takes the command, it answers with one byte, TAKEN or WITH_INPUT.
+    3. After WITH_INPUT, the caller sends its stdin. In both cases, it then closes its side for writing.
+    4. The resident agent sends the exit code, a newline and the output. A complete answer ends with a newline.
+    """
     peer = socket.socket(socket.AF_UNIX)
     try:
         taken = _offer(peer, path, "\0".join([version, *argv]))

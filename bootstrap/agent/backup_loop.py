@@ -1,18 +1,4 @@
-"""The resident agent's loop that carries out the backups of data. Every manager has it, but only the leader works.
-
-A *run* is one piece of work, such as a backup or a restore. `CONFIGS` reads and writes two things in the swarm's
-configs: the settings, and the *ledger*. The ledger has the `queue` of requested runs and the one `active` run, so that
-a new leader can continue it. `Stored` is the result of such a read.
-
-Each tick of the leader does the first of these that applies:
-
-1. It carries out the active run, which can take hours.
-2. It cleans up after the last run. If that changes the ledger, the tick ends, so that the next one reads it again.
-3. It makes the next run active: the first one in the queue, or else one that the schedule has due.
-4. It waits for a request.
-
-The modules with the steps of a run are only loaded if the cluster has backups.
-"""
+"""The loop that carries out the runs of the backups. Every manager has it, but only the leader works."""
 
 from __future__ import annotations
 
@@ -60,7 +46,7 @@ def tick(context: Context, node_id: str, inbox: Inbox = INBOX) -> bool:
     leads = partial(_confirm_lead, context, node_id)
     if not leads():
         return False
-    from .backups import cleanup, runs, steps
+    from .backups import cleanup, runs, steps  # only loaded if the cluster has backups
 
     active = stored.ledger["active"]
     if active:
@@ -68,7 +54,7 @@ def tick(context: Context, node_id: str, inbox: Inbox = INBOX) -> bool:
             runs.carry_out(steps.Steps(context, stored, active, leads, inbox))
         return True
     has_changed_ledger = cleanup.tidy(context, stored)
-    if has_changed_ledger:
+    if has_changed_ledger:  # the next tick reads it again
         return True
     has_begun = _begin(context, stored)
     if not has_begun:
@@ -91,10 +77,8 @@ def _confirm_lead(context: Context, node_id: str) -> bool:
 def _begin(context: Context, stored: Stored) -> bool:
     """Make the next run the active one, and return whether there is one.
 
-    The schedule waits while a command such as `up` or `roll` changes the cluster.
-
-    The run gets an ID unless its request has one, and the cluster's *epoch*, a number that increases with each recovery
-    of the swarm.
+    That is the first run in the queue, or else one that the schedule has due. The schedule waits while a command such
+    as `up` or `roll` changes the cluster.
     """
     now = context.clock.wall()
     queue = stored.ledger["queue"]

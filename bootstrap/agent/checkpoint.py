@@ -1,9 +1,4 @@
-"""Named steps of the agent at which tests can kill or pause it.
-
-The file /run/bootstrap/checkpoint has a line `NAME=kill` or `NAME=hold` for each step; NAME:2 is the second time that
-this process reaches it. `kill` first deletes the file, so it works once. `hold` lasts until the file changes, at most
-two minutes. While the file exists, each step is written to `checkpoint.reached` next to it.
-"""
+"""Named steps of the agent at which tests can kill or pause it."""
 
 from __future__ import annotations
 
@@ -37,6 +32,11 @@ def watch(watcher: Watcher | None) -> None:
 
 
 def _obey(name: str) -> None:
+    """Append the step to `checkpoint.reached`, and do what FILE says about it.
+
+    FILE has lines `NAME=kill` or `NAME=hold`; NAME:2 is the second time that this process reaches the step. `kill`
+    first deletes the file, so it works once. `hold` lasts until the file changes, at most for HOLD_TIMEOUT.
+    """
     text = _read()
     if text is None:
         return

@@ -1,7 +1,6 @@
 """Clean up this node's disk when it fills up, and find out what fills it if that is not enough.
 
-It runs beside the main loop, because a registry or a large volume can keep the engine busy for minutes. A new
-worker's pulls in advance run here too, since they must stop before a cleanup is needed.
+This has its own loop, because a registry or a large volume can keep the engine busy for minutes.
 """
 
 from __future__ import annotations
@@ -35,6 +34,7 @@ def prepare(context: Context, contents: list[DiskPart]) -> Callable[[], float]:
     """Return the function for one iteration (a tick) of this loop, which returns the seconds until the next one.
 
     Each tick replaces the items of `contents` with what fills the disk, for this node's reports to the managers.
+    A new worker's pulls in advance run here too, since they must stop before a cleanup is needed.
     """
     housekeeper = Housekeeper(context)
     puller = Puller(housekeeper.context, housekeeper.has_room)

@@ -1,9 +1,4 @@
-"""The `Context` that all code of the agent gets: this node's configuration, paths, Docker engine, services and clock.
-
-The *store* keeps the cluster's shared data: the *control object* (the JSON document with the swarm's identity and
-settings), the secrets and the audit trail. The *metadata* service says which machine this is, and lists the others.
-The node's configuration file, agent.json, chooses the implementation of both.
-"""
+"""The `Context` that all code of the agent gets: this node's configuration, paths, engine, services and clock."""
 
 from __future__ import annotations
 
@@ -51,7 +46,7 @@ class Context(NamedTuple):
     paths: Paths
     engine: Engine
     store: Store
-    metadata: Metadata
+    metadata: Metadata  # says which machine this is, and lists the others
     clock: Clock
     random: random.Random
     service: Service  # controls the engine's systemd unit
@@ -63,7 +58,7 @@ class Context(NamedTuple):
         """Write an action of this agent to the audit trail. If that fails, the action is only logged.
 
         `what` is the action, such as "demote", and `node` the hostname or ID of the node that it concerns. `outcome` is
-        began, done, failed or refused. `epoch` counts how often the swarm has been created or recovered.
+        began, done, failed or refused.
         """
         who = f"agent:{self.metadata.own_name()}"
         try:

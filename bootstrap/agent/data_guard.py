@@ -1,8 +1,6 @@
 """Decide whether a step would lose data. No step may delete or abandon files unless the user has given them up.
 
-A *place* is a volume, a folder of a node, or the anonymous volumes of a service. The user gives up a place by naming it
-or its stacks with `--give-up`. All commands and the leader describe a risky step as a `Step`, and call `find_losses`
-before they begin. This module contacts nothing.
+All commands and the leader call `find_losses` before a risky step. This module contacts nothing.
 """
 
 from __future__ import annotations
@@ -77,7 +75,8 @@ def name_anonymous(service: str) -> str:
 def find_losses(all_data: Iterable[Data], step: Step, given_up: Collection[str] = ()) -> list[Loss]:
     """Return a Loss for each item of `all_data` that the step affects, even harmlessly.
 
-    The step must not begin if any Loss `is_refused`. `given_up` has the places and stacks that the user has named.
+    The step must not begin if any Loss `is_refused`. `given_up` has the places and stacks that the user has named
+    with `--give-up`.
     """
     losses = []
     for data in all_data:
@@ -117,11 +116,7 @@ def _find_fate(data: Data, step: Step) -> Fate | None:
 
 
 def list_homes(control: Control) -> list[Data]:
-    """Return the data that is known without asking a node.
-
-    The control object, the cluster's shared state, records the *home* of volumes: the machine or data disk that has
-    them.
-    """
+    """Return the data that is known without asking a node: the volumes whose homes the control object records."""
     return [describe_data(volume, home) for volume, home in control["homes"].items()]
 
 

@@ -1,8 +1,6 @@
-"""The rules of the quorum: how many managers may be down, and whether one may be stopped or removed now. Pure functions.
+"""The rules of the quorum: how many managers may be down, and whether one may be stopped or removed now.
 
-`majority` and `can_lose` are facts of Raft. Our own limit is `may_stop`: restarts, upgrades, backups and the removal of
-working managers all follow it. The `refuse_` functions have the other conditions for removing a node, and for deleting
-its machine. The command line imports these rules too.
+They are pure functions, which the command line imports too.
 """
 
 from __future__ import annotations
@@ -59,7 +57,11 @@ def can_lose(count: int, working: int) -> int:
 
 
 def may_stop(count: int, working: int) -> bool:
-    """True if we may stop the engine of one more of `count` managers while `working` of them work."""
+    """True if we may stop the engine of one more of `count` managers while `working` of them work.
+
+    This is our own limit, while `can_lose` is a fact of Raft. Restarts, upgrades, backups and the removal of working
+    managers all follow it.
+    """
     return can_lose(count, working) > 0
 
 

@@ -1,7 +1,6 @@
-"""The loop in which the swarm's leader pins a service within a second of its first write to an image volume.
+"""The loop in which the leader pins a service within a second of its first write to an image volume.
 
-The main loop does this too, but only every few seconds, and can be busy for minutes. After a crash, the pin must come
-before the end of swarm's restart delay, which is five seconds by default.
+The main loop does this too, but can be busy for minutes.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from .leader.first_homes import Written, add_first_homes, choose_writer, find_us
 from .store import control as rules
 from .swarm import nodes
 
+# After a crash, the pin must come before the end of swarm's restart delay, which is five seconds by default.
 _TICK_INTERVAL = 0.5  # seconds
 
 

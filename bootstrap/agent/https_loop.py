@@ -1,9 +1,4 @@
-"""The agent's loop that serves the containers of the stack `https` on this node. Without any, it only watches for them.
-
-The stack has two services, and each running container gets a *worker* object. For a container of PROXY, an `Entry`
-supplies the certificates. For a container of CERTS, which obtains the certificates, an `Issuer` passes them on. Both
-exchange files with their container in a mounted folder.
-"""
+"""The loop that serves this node's containers of the stack `https`, through files in their mounted folders."""
 
 from __future__ import annotations
 
@@ -37,7 +32,10 @@ def prepare(context: Context) -> Callable[[], float]:
 
 
 class Keeper:
-    """Has an Entry or an Issuer for each running container. They continue while the engine does not answer."""
+    """Has a worker for each running container: an Entry for a proxy, and an Issuer for a container of CERTS.
+
+    The workers continue while the engine does not answer.
+    """
 
     def __init__(self, context: Context, attempts: Attempts) -> None:
         self._context = context

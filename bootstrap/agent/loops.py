@@ -1,8 +1,4 @@
-"""Run the loops of the resident agent, the permanent process on each node. Each loop has its own thread.
-
-A *tick* is one round of a loop. A loop survives any exception, and tries again. `list_stalled` describes the loops that
-keep failing or hang, for the node's report to `bootstrap status`.
-"""
+"""Run the loops of the resident agent, each in its own thread. A loop survives any exception, and tries again."""
 
 from __future__ import annotations
 

@@ -1,11 +1,6 @@
 """This machine's identity, the list of all machines, and the scaling of pools, as the provider offers them.
 
-`Metadata` is the interface through which the agent on a node talks to its provider. The providers `local` and `ssh`
-implement it here, and the clouds in their own folders.
-
-A machine's *group* is what starts and replaces it, such as an Auto Scaling group. A pool's *reserve* is its stopped
-machines, which start first when it grows. The *leader* is the agent on the swarm's leading manager. The *operator lock*
-is held by a command such as `up` while it changes the cluster.
+`local` and `ssh` implement the interface `Metadata` here, and the clouds in their own folders.
 """
 
 from __future__ import annotations

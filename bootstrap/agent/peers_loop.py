@@ -1,8 +1,4 @@
-"""Keep the peers of a host's port filter current, also after the host was off. It only runs on `ssh`.
-
-A manager that was off may know none of the present managers, and would drop the leader's connections. So a manager that
-finds no leader is *stranded*: it opens the managers' port, which needs a certificate of the swarm, until it has one.
-"""
+"""Keep the peers of a host's port filter current, also after the host was off. It only runs on `ssh`."""
 
 from __future__ import annotations
 
@@ -68,6 +64,12 @@ class Learner:
         return local is None or local.control_available or local.state not in ("active", "inactive")
 
     def _read_as_manager(self, local: Local | None) -> Peers | None:
+        """Return the present peers, or None if the swarm cannot be read.
+
+        A manager that was off may know none of the present managers, and would drop the leader's connections. So a
+        manager that finds no leader is stranded: it opens the managers' port, which needs a certificate of the swarm,
+        until it has a leader.
+        """
         try:
             present = sharing.read_from_swarm(self._context)
         except RETRYABLE:

@@ -1,18 +1,4 @@
-"""The agent's main loop: every node maintains its own membership of the swarm, and managers also the cluster.
-
-One pass of the loop is a *tick*. It has three parts:
-
-1. `Membership.turn` takes one step towards being a member, and returns a `Turn`: that `step`, the seconds to `pause`,
-   and what it has `observed`. The step's action is DONE if the node is a member, and WIPE if it leaves to join as a new
-   node. If the turn has failed, `step` and `observed` are None.
-2. The node reports to the cloud's group of machines. The group can wait for the machine's *arrival* after it has
-   started it, and for its *departure* before it terminates it.
-3. A manager runs the *upkeep* of leader/upkeep.py, such as removing dead nodes if it is the leader.
-
-In `observed`, `control` is the cluster's shared state, `local` the state of the engine, and `me` this machine as the
-cloud describes it. `me.taken_by` is set if the cloud is going to terminate the machine. `_attempts.run` logs a
-retryable error instead of raising it, so that the tick continues.
-"""
+"""The agent's main loop: every node maintains its membership and reports to its group, and managers run the upkeep."""
 
 from __future__ import annotations
 
@@ -96,9 +82,8 @@ class Reconciler:
     def tick(self) -> float:
         """Maintain the membership, and on managers also the cluster. Returns the seconds to wait until the next tick.
 
-        A manager's health report and the preparation for a departure follow every turn, even a failed one. The rest is
-        only for a member. The exception is a machine for its pool's *reserve*, which is prepared and then stopped until
-        the pool grows: it reports to its group that it is ready.
+        A manager's beat and the preparation for a departure follow every turn of the membership, even a failed one. The
+        rest is only for a member, except that a machine for the reserve reports to its group that it is ready.
         """
         if self._context.config.get("data"):
             from .member import data_disk

@@ -1,8 +1,6 @@
-"""The loop in which the swarm's leader scales the replicas of services by their CPU load.
+"""The loop in which the leader scales the replicas of services by their CPU load.
 
-Each manager's agent runs this loop beside its main loop, which can be busy for minutes. A service opts in with the
-label `bootstrap.autoscale.max` (MAX). The scaling itself is done by `Following` (replicas/following.py), which is only
-imported if a service has that label. It takes the loads from INBOX, the reports that the nodes send to this manager.
+It runs beside the main loop, which can be busy for minutes. A service opts in with the label `bootstrap.autoscale.max`.
 """
 
 from __future__ import annotations

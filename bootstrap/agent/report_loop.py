@@ -1,11 +1,6 @@
 """Report this machine to the managers, and on a manager receive the reports of all nodes.
 
 It runs beside the main loop, which can be busy for minutes. A missing report never makes a node count as failed.
-
-Each `*Watch` and the `Meter` collects a part of the report: `_report` lets them update, and `_measure` reads their
-results. The `Sender` sends the report to all managers, with the node's swarm certificate (`Credentials`). On a manager,
-a `Listener` puts the reports of all nodes into INBOX, from which the other loops read them. `Local` is the engine's
-state; its `managers` are pairs of a node ID and an address, and `control_available` means that this node is one.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""The agent's knowledge of its own node: what the machine remembers in files, and what its engine reports.
-
-The *control object* (`Control`) is the JSON document that the whole cluster shares. The swarm that it names is the
-*published* swarm. `uid` identifies the cluster, and the *epoch* increases whenever a manager creates or recovers its
-swarm. Files in `context.paths.state` survive a reboot; those in `context.paths.run` do not.
-"""
+"""The agent's knowledge of its own node: what the machine remembers in files, and what its engine reports."""
 
 from __future__ import annotations
 
@@ -42,7 +37,10 @@ def recall(context: Context) -> dict[str, Any]:
     - disk: the ID of its data disk.
     - rivals: the managers on the other side of a split, see swarm/split.py.
     - restored: see recovery/restore.py.
-    - told, theirs, checked, proven, former: about daemon.json, see member/daemon.py and daemon_check.py.
+    - theirs: the host's own daemon.json, without what bootstrap has changed.
+    - told: the counter in the engine's label that `resend_description` increases.
+    - former: the ID of the node that the engine's disk belonged to before the machine last joined.
+    - checked, proven: see `validate` in member/daemon_check.py.
     - mtu, mtu_asked: see member/mtu.py.
     """
     return parse_object(read_file(_memory(context))) or {}

@@ -1,15 +1,4 @@
-"""Sample the services, nodes and pools on a manager, so that the age of their problems is known.
-
-watch_loop.py calls `tick`. troubles.py keeps the samples, and health/advice.py chooses its advice by the age.
-
-A sample is {subject: memory} for all present problems, such as {"disk_growing db-1": 0.0}.
-- The *subject* must equal the key of the problem in `status`. The `*_subject` functions return it. For other problems,
-  it is the code, a space, and the node's name if there is one; so "no_leader " ends with a space.
-- The *memory* is the number of seconds within which a problem that returns counts as the same one. With 0, the problem
-  ends with the first sample that lacks it.
-
-INBOX has the last report that each node has sent to this manager, by node ID.
-"""
+"""Sample the services, nodes and pools on a manager, so that the age of their problems is known."""
 
 from __future__ import annotations
 
@@ -36,7 +25,11 @@ _POOL_MEMORY = 300.0  # seconds in which a group replaces a machine that has not
 
 
 class TroubleWatch:
-    """Takes the samples, and adds them to `troubles`."""
+    """Takes the samples, and adds them to `troubles`.
+
+    Each subject must equal the key of the problem in `status`. Where no `*_subject` function returns it, it is the
+    code, a space, and the node's name if there is one. So "no_leader " ends with a space.
+    """
 
     def __init__(self, context: Context, troubles: Troubles = TROUBLES) -> None:
         self._context = context

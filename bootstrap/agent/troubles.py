@@ -1,6 +1,6 @@
-"""What a manager remembers about the problems that it has seen: for how long they have lasted, and how often they returned.
+"""What a manager remembers about problems: for how long they have lasted, and how often they have returned.
 
-The swarm does not know this. It keeps five tasks of each replica, and only the time of a node's last change.
+The swarm keeps only five tasks of each replica, and the time of a node's last change.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ class Troubles:
         """Add a sample. It has all problems that this `source` finds now.
 
         `present` maps each subject to the seconds within which it counts as the same problem if it returns.
+        With 0, the problem ends with the first sample that lacks it.
         """
         with self._lock:
             known = _drop_expired(self._sources.get(source, {}), now)

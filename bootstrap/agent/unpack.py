@@ -1,7 +1,6 @@
 """Unpack the agent's sources into /run, because Python compiles modules in a zip file again at each start.
 
-A node starts the agent three times while it boots, and again for some commands from outside. The folder gets its name
-when it is complete, so an unfinished one is never used. If it cannot be created, the zip file is used.
+If that fails, the zip file is used.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ def _is_ours(folder: str) -> bool:
 
 
 def _make(folder: str, names: Collection[str], read: Callable[[str], bytes]) -> None:
-    """Write the files into a temporary folder, and rename that to `folder`."""
+    """Write the files into a temporary folder, and rename that to `folder`, so that an unfinished one is never used."""
     temporary = f"{folder}.{os.getpid()}"
     try:
         os.makedirs(temporary, 0o700, exist_ok=True)

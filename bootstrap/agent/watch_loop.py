@@ -1,7 +1,4 @@
-"""The loop in which a manager watches the cluster. It has two jobs.
-
-- It measures the age of problems for `status`: see trouble_watch.py.
-- If the cluster has alerts, it runs them: see alert_watch.py, which is only loaded then.
+"""The loop in which a manager measures the age of problems for `status`, and runs the alerts.
 
 In reports this loop is named `alert`, because other releases read that name.
 """
