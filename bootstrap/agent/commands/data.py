@@ -1,22 +1,7 @@
-"""The agent's command `data`, with which the command line requests backups and restores on a manager, and awaits them.
+"""The verb `data`, with which the command line requests backups, restores and moves, and awaits them.
 
-A *run* is a backup, a restore, a restore test (which loads a dump into a throwaway server), or a move of volumes to
-another node. An *entry* (or item) is a volume or a database in the inventory's `backup.data`. The *ledger* is the state
-of all runs, which the swarm stores in a config. A run takes these steps:
-
-1. `request` appends it to the ledger's `queue`.
-2. The swarm's leader makes it `active`, carries it out, and adds its outcome to `results`.
-3. The command line calls `wait` until there is a result, and `answer` if the run has a question for the user.
-4. After a restore, the command line calls `end_report`. Until then the restore is `unreported`, and the same request
-   returns its result, so that repeating an interrupted command does not restore twice.
-
-A run has its `kind`, the entry's `name`, `requested` unless the schedule has begun it, and the `epoch` of its request,
-a number that increases with each recovery of the swarm. A restore also has the `snapshot`, another target (`into`), and
-whether it first makes a restore test (`test`) or saves the present data (`save`). Until it succeeds or is aborted, the
-ledger's `restoration` describes it, even if its run has failed; that is `touched` once it has written data.
-
-`CONFIGS.read_existing` returns the `settings` and the `ledger`. `CONFIGS.change` applies a function such as
-`_with_queued`, which returns a changed copy of the ledger, and repeats it if another writer was faster.
+The command line calls `request_run`, then `wait` until the leader has stored a result, and `answer` if the run has a
+question. After a restore, it calls `end_report`.
 """
 
 from __future__ import annotations
@@ -100,7 +85,10 @@ def answer(context: Context, given: Answer) -> None:
 
 
 def end_report(context: Context) -> None:
-    """Record that the user has seen the result of the last restore. From now on, the same request restores again."""
+    """Record that the user has seen the result of the last restore. From now on, the same request restores again.
+
+    Until then, the same request returns that result, so that repeating an interrupted command does not restore twice.
+    """
     CONFIGS.change(context.engine, lambda ledger: {**ledger, "unreported": None})
 
 

@@ -1,10 +1,6 @@
-"""The handlers of those subcommands (*verbs*) of the node agent that have no module of their own.
+"""The handlers of those verbs that have no module of their own.
 
-protocol/verbs.py declares each verb with its arguments, and names its handler. A handler's return value is printed as
-the verb's JSON answer. Each handler imports only what it needs, so that the agent starts sooner.
-
-The *control object* is the cluster's shared JSON document; `context.store.read()` returns it with its generation.
-`membership_lock` keeps other processes on this machine from changing its membership or restarting its engine.
+Each handler imports only what it needs, so that the agent starts sooner.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Update the agent of this node. The command line sends a new agent program and runs it, and that installs itself.
-
-Only the agent's service is restarted. An interruption does no harm: the program is written before its units, and an
-older unit can start a newer agent.
-"""
+"""Update the agent of this node. The command line sends a new agent program and runs it, and that installs itself."""
 
 from __future__ import annotations
 
@@ -43,6 +39,7 @@ def install(context: Context, source: str, units: Mapping[str, str]) -> dict[str
 
     `units` has the text of its systemd files by path. Nothing changes if the installed agent is of a newer release. If
     the new agent does not start, the previous one is restored, and AgentError is raised.
+    An interruption does no harm: the program is written before its units, and an older unit can start a newer agent.
     """
     program = context.paths.at(AGENT_PROGRAM)
     version = version_of(source)

@@ -1,8 +1,4 @@
-"""The agent's commands that reschedule tasks, other than `drain` and `remove`. They run on a manager.
-
-To *reschedule* a task is to replace it with one on another node, through an update, so that its service keeps running.
-A service is *late* if it runs fewer tasks than it should.
-"""
+"""The verbs that reschedule tasks, other than `drain` and `remove`. They run on a manager."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Commands for the resident agent, `bootstrap-agent.service`, on a unix socket that only root can use: see ask.py.
-
-A command runs in its own thread with its own context, as it would in a process of its own.
-"""
+"""Take commands for the resident agent on a unix socket that only root can use. ask.py is the caller's side."""
 
 from __future__ import annotations
 
@@ -27,7 +24,10 @@ Answer = Callable[[list[str], str], tuple[int, str]]  # arguments and input -> e
 
 
 def listen(version: str, answer: Answer, path: str = SOCKET) -> None:
-    """Take commands from callers of the same version, in the background."""
+    """Take commands from callers of the same version, in the background.
+
+    A command runs in its own thread with its own context, as it would in a process of its own.
+    """
     with contextlib.suppress(FileNotFoundError):
         os.unlink(path)  # of an earlier process
     server = socket.socket(socket.AF_UNIX)

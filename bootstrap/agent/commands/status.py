@@ -1,12 +1,6 @@
 """Build the agent's status report: all that this node knows, quickly even if parts of the cluster are down.
 
-`report` reads three sources independently: the engine, the machine's identity, and the *control object*, which is the
-cluster's shared JSON document in `context.store`. On a manager it adds the swarm, which needs a quorum. A part that
-cannot be read is None or empty, and its error is added to the report's `problems`. `Report`, in protocol/report.py,
-describes each key.
-
-INBOX has the reports that the nodes send to each manager, and TROUBLES the age of the problems that this manager has
-seen. Both are only filled in the agent's permanent process.
+A part that cannot be read is None or empty, and its error is added to the report's `problems`.
 """
 
 from __future__ import annotations

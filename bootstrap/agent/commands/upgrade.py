@@ -1,14 +1,6 @@
 """Take a node out of service while its engine is upgraded, and return it to service. This runs on a manager.
 
-`suspend` implements the agent's command `drain --upgrade`, and `resume` implements `activate --upgrade`.
-
-In between, the node is *suspended*: its label LABEL_HOLD, which keeps the leader from changing its availability, has
-the value HOLD_FOR_UPGRADE. If an operator had set the availability by hand, a colon and that availability follow, so
-that `resume` can restore it. The label APPLIED holds the availability that the leader has set last, so any other
-availability comes from an operator.
-
-`Running` is the result of one check: its `why` is the reason to keep waiting, or "". A manager is *stable* if it has
-been healthy for a while.
+These are the verbs `drain --upgrade` and `activate --upgrade`.
 """
 
 from __future__ import annotations
@@ -61,7 +53,11 @@ def suspend(context: Context, node_id: str, timeout: float, if_silent: str = EST
 
 
 def _drain(spec: dict[str, Any]) -> None:
-    """Edit a node's spec, so that it is drained and suspended."""
+    """Edit a node's spec, so that it is drained and suspended.
+
+    LABEL_HOLD gets the value HOLD_FOR_UPGRADE. If an operator had set the availability by hand, a colon and that
+    availability follow, so that `resume` can restore it.
+    """
     nodes.end_emptying(spec)  # undoes the pause that `emptying.empty` has set
     labels = spec["Labels"]
     present = spec["Availability"]

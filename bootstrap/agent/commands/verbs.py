@@ -1,9 +1,4 @@
-"""Parse and run the agent's verbs (its subcommands), which `protocol/verbs.py` declares.
-
-A declaration has the verb's arguments for argparse, and names its function as "module:function". That function gets the
-context, then the positional arguments, and the options as keywords. The argument STDIN, which has no name, stands for the
-JSON document on stdin. A verb can have *variants*, which a flag or the first argument selects, with functions of their own.
-"""
+"""Parse and run the agent's verbs, which `protocol/verbs.py` declares."""
 
 from __future__ import annotations
 

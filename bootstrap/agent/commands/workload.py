@@ -1,15 +1,6 @@
 """Report the swarm's services, their tasks and the sizes of the nodes, at once or after their next change.
 
-The command line calls `report` on a manager, and can use it as a long poll. The *resident* agent, the long-running
-process on that manager, keeps what it has read between calls. It reads nothing while no caller waits.
-
-Each service has a *summary*: the facts from which the command line judges its health. The document has two hashes:
-`version` changes with any summary or node, and `health` only with facts that can become a problem.
-
-`KnownNodes` and `KnownServices` cache the engine's answers. Their `refresh` reads what may have changed, and returns a
-true value if something has. `expire` marks cached data as outdated. `digest_of` hashes a value.
-
-INBOX has the last report that each node's agent has sent to this manager, with its faults and resource usage.
+The resident agent keeps what it has read between calls, and reads nothing while no caller waits.
 """
 
 from __future__ import annotations

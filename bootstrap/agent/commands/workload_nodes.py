@@ -1,7 +1,4 @@
-"""Keep a description of the swarm's nodes up to date, with as few calls to the engine as possible.
-
-workload.py uses it for its report of services, tasks and nodes.
-"""
+"""Keep a description of the swarm's nodes up to date for workload.py, with as few calls to the engine as possible."""
 
 from __future__ import annotations
 

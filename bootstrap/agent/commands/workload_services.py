@@ -1,14 +1,7 @@
-"""Cache a *summary* of each service for workload.py: the facts from which the command line judges its health.
+"""Cache the summary of each service for workload.py.
 
-Docker has no events for tasks, and a list of all tasks is large. So the services are listed only if the raft log was
-written. The tasks of a service are read if its `revision` (its version and numbers of tasks) has changed, or if its
-cache entry is due. A service is *settled* if its tasks will stay as they are; others are read more often.
-
-These keys of a summary are used here:
-
-- `placed`: its tasks, as [node ID, image, state, count].
-- `waiting`: some tasks have no node. `displaced`: it is global, and swarm wants it on no node any more.
-- `piled`: all its replicas run in one zone. `suited`: the nodes that meet its constraints. These two are filled in here.
+Docker has no events for tasks, and a list of all tasks is large. So services are listed when the raft log was written,
+and their tasks are read when their revision has changed or their entry is due.
 """
 
 from __future__ import annotations
