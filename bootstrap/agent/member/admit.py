@@ -1,19 +1,6 @@
-"""Let hosts on `ssh` join. They have no cloud identity to fetch a join token with, so a manager invites them.
+"""Let hosts on `ssh` join with an invitation, because they have no cloud identity to fetch a join token with.
 
-The command line gets the invitation from a manager and passes it to the host. It keeps the token only in memory.
-An invitation has the join token, the control object (the document that identifies the cluster's swarm), the IDs of the
-swarm's nodes, and the peers for the host's port filter. The first manager needs none: it runs `create_swarm`.
-
-`create_swarm` and `admit` call `Membership.turn` in a loop, as the resident agent (the node's permanent process) does.
-Each call takes one step towards the swarm, and returns a `Turn` with that `step`, or with None and an `error`. The turn
-has `ended` if this node is a member or is not wanted. These are the actions of a step that matter here:
-
-    DONE       the node is a member
-    WAIT       nothing can be done yet
-    TAKE_SEAT  reserve a seat, which is a machine's permission to join as a manager, in the control object
-    LOSE_SEAT  record in the control object that this manager is no longer in the swarm
-    WIPE       leave the present swarm, in order to join as a new node
-    FOREIGN    the engine is in an unknown swarm, which only a person may make it leave
+The first manager needs none: it runs `create_swarm`.
 """
 
 from __future__ import annotations
@@ -38,7 +25,10 @@ from .steps import Step
 
 
 def invitation(context: Context, role: str) -> Invitation:
-    """Return what a host needs to join in that role. Requires a manager with a quorum."""
+    """Return what a host needs to join in that role. Requires a manager with a quorum.
+
+    The command line passes it to the host, and keeps the token only in memory.
+    """
     from bootstrap.agent.swarm import nodes  # a worker that joins does not need it
 
     control, _ = context.store.read()
@@ -155,7 +145,7 @@ def _refused(turn: Turn, store: SwarmStore) -> Admitted:
 
 
 def _is_foreign(context: Context, step: Step) -> bool:
-    """Return whether the engine is in a swarm that this cluster never had. Only a person may make it leave that swarm.
+    """Return whether the engine is in a swarm that this cluster never had, which only a person may make it leave.
 
     That also applies to a WIPE if the machine has never been a member, or if it has become a manager of another swarm.
     """

@@ -1,15 +1,4 @@
-"""Tell the cloud's instance group, such as an Auto Scaling group, that this new machine is ready.
-
-Some groups have stopped machines in *reserve*, and start them first when their pool grows. For the reserve, a machine
-installs everything that a node needs, without joining the swarm. Then its group stops it.
-
-On AWS, a lifecycle hook makes the group wait for each new machine, for at most `timeouts.boot`. The agent's loop
-(reconcile.py) ends that wait: it keeps calling `prepare` on a machine for the reserve, and `report` on one that has
-joined the swarm. In pools without a reserve, the swarm's leader answers the hook instead, so that their workers need no
-permission for it.
-
-`me` is this machine. Its `state` is "reserve" while it is meant for the reserve.
-"""
+"""Tell the machine's group that this new machine is ready: it has joined, or it is prepared for the reserve."""
 
 from __future__ import annotations
 
@@ -29,7 +18,11 @@ _MAX_BACKOFF = 600.0  # the longest such pause
 
 
 class Arrival:
-    """Reports to the group that this machine is ready."""
+    """Reports to the group that this machine is ready.
+
+    On AWS, a lifecycle hook makes the group wait for each new machine, for at most `timeouts.boot`. In pools without a
+    reserve, the leader answers the hook instead, so that their workers need no permission for it.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

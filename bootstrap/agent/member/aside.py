@@ -1,14 +1,7 @@
-"""Swarm data that a manager has *set aside*: renamed, so that its engine starts without it and joins as a new node.
+"""Swarm data that a manager has set aside: renamed, so that its engine joins as a new node.
 
-`boot.set_aside` gives the engine's swarm directory a suffix, and never deletes a raft log. In the directory, it writes
-a *note* (boot.NOTE) with the node ID, the swarm ID and the *epoch*, a number that increases with each recovery.
-
-- `.fenced-EPOCH`: the swarm was recovered without this manager. If the manager that continues the swarm is lost before
-  another one has joined it, `recover` can continue from this data instead (`find_newest`, `bring_back`).
-- `.split-EPOCH`: this manager was running in a swarm that the cluster does not continue (`restart_without_swarm`). The
-  functions here neither find nor delete such a directory.
-
-The *control object* (`control`) is the cluster's shared document, which identifies its swarm.
+The suffix `.fenced-EPOCH` means that the swarm went on without this manager. `.split-EPOCH` means that it was running
+in a swarm that the cluster does not continue.
 """
 
 from __future__ import annotations
@@ -33,6 +26,7 @@ def restart_without_swarm(context: Context, control: Control, why: str) -> None:
     """Stop the engine, set its swarm data aside as `.split-EPOCH`, and restart it, so that this machine joins again.
 
     The raft log is never deleted. `why` is the reason for the agent's log and the audit trail.
+    The other functions here neither find nor delete such a directory.
     """
     log(f"this manager sets its raft log aside: {why}")
     context.record("set aside", node=context.metadata.own_name(), epoch=control["epoch"], detail=why)
@@ -60,6 +54,7 @@ def find_newest(context: Context) -> dict[str, Any] | None:
     """Return the newest `.fenced-` directory that has a raft log and a node ID, or None.
 
     The result is {"path", "node_id", "epoch", "swarm_id", "written"}, where `written` is from `last_write`.
+    `recover` can continue from it if the manager that continues the swarm is lost before another one has joined.
     """
     for path in _folders(context):
         note = read_json(os.path.join(path, boot.NOTE))

@@ -1,21 +1,7 @@
 """Prepare a start of the engine: the machine's identity, outdated swarm data, and daemon.json.
 
-systemd runs this before each start of Docker. The engine's swarm directory is *outdated* if the cluster has removed this
-node, or has recovered its swarm without it. Such a directory is *set aside* (renamed), so that the machine joins as a
-new node. The *control object*, the cluster's shared JSON document, lists the `removed` nodes, and has an `epoch` that
-increases with each recovery. `reach` names a point at which tests interrupt the agent.
-
-At the first start after a boot, `run` keeps this order, since the engine must not start with the wrong data:
-
-1. On ssh, wait for the disks with the engine's folders.
-2. Identify the machine. On a copy of a node, fail until the boot script has run, and then set its swarm data aside.
-3. Set aside outdated swarm data.
-4. Write daemon.json, and mark this boot as *prepared*.
-5. Set up what containers need, on ssh close the swarm's ports, and on a worker wait for a manager.
-
-`this_node.recall` returns what the machine remembers across reboots: its `instance`, the `epoch` of its last attempt to
-join, and the cluster's `uid`, the `swarm_id` and the `node_id` of its last membership. `metadata.rejoins` says that
-the machine joins the swarm by itself, which is true with every provider but ssh.
+systemd runs this before each start of Docker. The order of the steps matters, since the engine must not start with the
+wrong data.
 """
 
 from __future__ import annotations
@@ -245,6 +231,7 @@ def set_aside(context: Context, suffix: str) -> None:
     A directory without a raft log is deleted instead: it is empty or a worker's, and has no data of the swarm. With the
     suffix FORMER, it is always kept whole, since it can belong to another swarm. Earlier directories stay, see
     aside.py.
+    The directory gets the file NOTE, with the node ID, the swarm ID and the epoch.
     """
     if suffix != FORMER and not os.path.isdir(os.path.join(context.swarm_dir, "raft")):
         _remove(context.swarm_dir)

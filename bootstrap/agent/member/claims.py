@@ -1,8 +1,4 @@
-"""Detect that the manager which should create the swarm has failed, so that another one may take over.
-
-That manager has written a *claim* into the control object, the cluster's shared document: the phase is CLAIMED, and the
-`holder` names its machine. The *epoch* increases with each claim.
-"""
+"""Detect that the manager which has claimed the right to create the swarm has failed, so that another takes over."""
 
 from __future__ import annotations
 

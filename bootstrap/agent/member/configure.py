@@ -1,13 +1,6 @@
-"""Change the settings of a node's running Docker engine, and restart it without risking the managers' quorum.
+"""Change the settings (`docker.daemon`) of a node's running engine, and restart it without risking the quorum.
 
-The *settings* are the inventory's `docker.daemon`. `save_settings` stores them in agent.json, and `write` generates
-daemon.json from that file and the host's own configuration. The engine also gets them as a label, which shows the
-settings with which it really runs.
-
-A manager only restarts when all other managers are *stable*: healthy for some time without a break. Meanwhile it holds
-the *lease*, the cluster-wide right to stop or remove one manager, which it has to renew. `membership_lock` keeps the
-other processes of this machine from changing the node at the same time. `reach` names a point at which tests interrupt
-the agent.
+A manager only restarts when all other managers are stable, and holds the lease meanwhile.
 """
 
 from __future__ import annotations

@@ -1,15 +1,6 @@
 """Write the engine's daemon.json from the host's own configuration, the inventory's settings, and our labels.
 
-`write` is the entry point. The inventory's settings are the key "daemon" of the agent's file agent.json. `instance` is
-the ID of this machine. The machine keeps these values across reboots (`this_node.remember` and `recall`):
-
-- theirs: the host's own configuration, from before bootstrap changed the file.
-- proven: the hash of a configuration with which dockerd has really run, so that it needs no validation.
-- told: a counter in a label, which `resend_description` increases.
-- former: the ID of the node that this engine's disk belonged to before the machine last joined.
-
-Swarm shows an engine's labels to the managers, so two labels serve as messages to them: LEAVING has the time at which
-the cloud reclaims this spot machine, and FORMER has the value `former`.
+Swarm shows an engine's labels to the managers, so LEAVING and FORMER serve as messages to them.
 """
 
 from __future__ import annotations
@@ -34,7 +25,7 @@ from .daemon_text import METRICS, PRIVATE, text
 
 
 def inventory_settings(context: Context) -> dict[str, Any]:
-    """Return the inventory's settings. They are read again each time, because `configure` can change them."""
+    """Return the inventory's settings from agent.json. They are read each time, because `configure` can change them."""
     try:
         config = json.loads(read_file(context.paths.config))
         return dict(config.get("daemon") or {})
@@ -237,7 +228,7 @@ def is_in_swarm(context: Context) -> bool:
 def restore_settings(context: Context, instance: str) -> None:
     """Write daemon.json again and reload the engine if the file was changed by hand.
 
-    If the file needed no change, its configuration is remembered as `proven`.
+    If the file needed no change, its configuration is remembered as `proven`: see `validate`.
     """
     if write(context, instance):
         log("daemon.json differed from the settings in agent.json and was written again")

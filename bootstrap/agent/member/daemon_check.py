@@ -1,8 +1,4 @@
-"""Find out whether dockerd accepts a daemon.json, without starting dockerd more often than necessary.
-
-The machine remembers two hashes of configurations across reboots (`this_node.recall`): `checked` is the last one that
-dockerd has validated, and `proven` one with which it has really run.
-"""
+"""Find out whether dockerd accepts a daemon.json, without starting dockerd more often than necessary."""
 
 from __future__ import annotations
 
@@ -17,6 +13,7 @@ def validate(context: Context, want: str, present: str) -> str:
 
     A configuration with which the engine has run is accepted. One with which it has just failed to start is refused.
     Any other is checked by dockerd, and a success is remembered, so that this happens once per version of dockerd.
+    The machine remembers two hashes: `proven` has run, and `checked` was validated by dockerd.
     """
     known = this_node.recall(context)
     wanted_hash = hash_configuration(context, want)

@@ -1,8 +1,6 @@
 """Build the content of the engine's daemon.json. These functions read and write nothing.
 
-The file combines the host's own configuration with the inventory's settings. Engine labels in it record what bootstrap
-has added, so that the host's own part can be separated again. The managers see these labels too: INSTANCE has the ID of
-the machine, VERSION the agent's version, and SETTINGS the inventory's settings.
+Engine labels in it record what bootstrap has added, so that the host's own part can be separated again.
 """
 
 from __future__ import annotations

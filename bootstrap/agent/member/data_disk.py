@@ -1,10 +1,6 @@
-"""The machine's data disk, which has the engine's named volumes: check, mount and enlarge it.
+"""Check, mount and enlarge the machine's data disk, which has the engine's named volumes.
 
 The engine must never start without it, because services would then write to empty volumes.
-
-A disk has a name, such as `db-1`, and an ID, which tells it from earlier disks of that name. The cluster's stored state
-(`context.store.read()[0]`) has in `disks`, by name, the present `id` and whether that disk is still `blank`.
-`this_node.remember` and `recall` keep the ID on this machine.
 """
 
 from __future__ import annotations

@@ -1,12 +1,7 @@
 """What a machine does itself before the cloud terminates it. leader/departures.py has the leader's part.
 
-The agent's main loop calls `OwnDeparture.prepare` on each pass once `me.taken_by` is set, which has two causes:
-
-- The machine's autoscaling group terminates it. The group waits until the leader has drained the machine.
-- It is a *spot* machine, which is terminated two minutes after the cloud's *notice*. Only the machine itself gets that
-  notice, and the cloud does not wait.
-
-`context.clock.now()` is a monotonic time, and `context.clock.wall()` is in seconds since 1970.
+A group waits until the leader has drained the machine. A spot machine is terminated two minutes after a notice that
+only the machine itself gets.
 """
 
 from __future__ import annotations

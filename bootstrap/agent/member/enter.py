@@ -1,14 +1,6 @@
-"""Create the swarm on this node, or join it, with calls to Docker's engine. steps.py decides which function is due.
+"""Create and publish the swarm on this node, or join it. steps.py decides which function is due.
 
-The first manager calls `init` and then `publish`. To *publish* the swarm is to write its ID to the *control object*,
-the JSON document in the cluster's store that all machines read. All other machines then call `join_swarm`, which
-fetches the join token from the store.
-
-The control object's `epoch` increases whenever a manager begins to create or recover the swarm. Before an init or a
-join, `this_node.remember` saves the epoch on this machine's disk, so that the agent can later detect a missed recovery.
-
-`me` is this machine, and `local` the state of its node. `context.record` writes to the audit trail. `reach` names a
-point at which tests interrupt the agent.
+Before an init or a join, the machine remembers the epoch, so that it can later detect a missed recovery.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Create `docker_gwbridge`, over which the swarm's containers reach other networks, before the engine creates it.
-
-The engine's own bridge would be wrong in three cases, and in all others it is left to the engine:
-
-- The network needs an MTU below 1500 bytes, which is the engine's default.
-- A route with a gateway overlaps the engine's address pools. Since version 23, the engine ignores such routes when it
-  chooses the subnet.
-- There are *clients*: addresses from which operators log in over SSH. An engine that was already running does not avoid
-  them.
-"""
+"""Create `docker_gwbridge`, over which the swarm's containers reach other networks, before the engine creates it."""
 
 from __future__ import annotations
 
@@ -37,6 +28,12 @@ def create(context: Context) -> None:
     """Create the bridge, before the node joins.
 
     An existing bridge is kept, unless its subnet overlaps a route of the host and it has no containers.
+    The bridge is left to the engine, except in three cases in which the engine's would be wrong:
+    - The network needs an MTU below 1500 bytes, which is the engine's default.
+    - A route with a gateway overlaps the engine's address pools. Since version 23, the engine ignores such routes when
+      it chooses the subnet.
+    - There are clients: addresses from which operators log in over SSH. An engine that was already running does not
+      avoid them.
     """
     options = {f"com.docker.network.bridge.{key}": value for key, value in _OPTIONS.items()}
     reduced_mtu = mtu.find_reduced(context)  # 0 if the default is right

@@ -1,13 +1,4 @@
-"""At boot, delay the start of a worker's engine until a manager listens on the gossip port.
-
-Engines exchange the names of tasks through gossip. An engine joins the gossip when a manager sends it the keys. A
-manager that has just started can send them before it listens on the gossip port. The worker then retries only after 60
-seconds, and receives the names up to 30 seconds later. The Engine API cannot make it retry earlier. Managers need no
-such wait, because each listens before it connects to all others.
-
-The managers' addresses come from a file that the agent has saved before the reboot, and from the control object, the
-cluster's shared record.
-"""
+"""At boot, delay the start of a worker's engine until a manager listens on the gossip port."""
 
 from __future__ import annotations
 
@@ -41,7 +32,13 @@ def save_managers(context: Context, local: Local) -> None:
 
 
 def wait_for_manager(context: Context) -> None:
-    """On a worker that is in a swarm, wait until a manager accepts gossip, for about WAIT_TIMEOUT at most."""
+    """On a worker that is in a swarm, wait until a manager accepts gossip, for about WAIT_TIMEOUT at most.
+
+    Engines exchange the names of tasks through gossip, which they join when a manager sends them the keys. A manager
+    that has just started can send them before it listens. The worker then retries only after 60 seconds, and receives
+    the names up to 30 seconds later. The Engine API cannot make it retry earlier. Managers need no such wait, because
+    each listens before it connects to all others.
+    """
     if not _is_joined_worker(context):
         return
     saved = read_file(_note(context)).split()

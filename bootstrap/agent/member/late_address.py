@@ -1,8 +1,6 @@
 """Let the engine of a host on ssh start before the host has its address, as with a VPN that connects late.
 
-The engine listens only on that address. If a manager cannot bind it at its start, it never retries. Waiting for the
-address would delay the owner's containers, one of which can be the VPN, and a later restart would interrupt them. So
-the kernel allows binding a missing address until the host has it.
+Until the host has it, the kernel allows binding a missing address.
 """
 
 from __future__ import annotations
@@ -20,7 +18,12 @@ SETTING = "/proc/sys/net/ipv4/ip_nonlocal_bind"
 
 
 def allow_binding(context: Context) -> None:
-    """Change the kernel's setting if the address is missing. Errors are logged, because the engine must still start."""
+    """Change the kernel's setting if the address is missing. Errors are logged, because the engine must still start.
+
+    The engine listens only on that address, and a manager that cannot bind it at its start never retries. Waiting for
+    the address would delay the owner's containers, one of which can be the VPN, and a later restart would interrupt
+    them.
+    """
     try:
         if context.metadata.rejoins or is_awaited(context) or _has_address(context):
             return

@@ -1,8 +1,4 @@
-"""Take this node out of its swarm, so that it can join again, and detect an engine that hangs meanwhile.
-
-Leaving takes several calls, because the node's tasks are stopped first. The `Watchdog` restarts the engine if its
-`answered` has not been called for too long. A node is *pending* while its engine does not reach its swarm.
-"""
+"""Take this node out of its swarm, so that it can join again, and detect an engine that hangs meanwhile."""
 
 from __future__ import annotations
 
@@ -28,7 +24,7 @@ class Leaver:
         self._leave_hangs = False  # the last attempt to leave timed out
 
     def leave_after(self, seconds: float) -> None:
-        """Leave the swarm once the node has been pending for that long."""
+        """Leave the swarm once the node has been pending (its engine does not reach its swarm) for that long."""
         now = self._context.clock.now()
         if self._pending_since is None:
             self._pending_since = now

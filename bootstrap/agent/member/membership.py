@@ -1,17 +1,6 @@
-"""Maintain this node's own membership: observe, decide with `steps.next_step`, take one step, and repeat.
+"""Maintain this node's own membership. Each turn observes, decides with `steps.next_step`, and takes one step.
 
-One such round is a *turn*. The machines coordinate through the *control object*, a JSON document in the cluster's store
-that is only changed by compare-and-swap:
-
-- The first manager writes a *claim* there, creates the swarm, and *publishes* it: its ID, managers and tokens.
-- Each further manager reserves a *seat*, of which there are as many as managers are wanted, and then joins.
-- A worker joins as soon as the swarm is published.
-
-Each turn begins with an `Observation`: the control object (`control`), the state of this node's engine (`local`), and
-this machine's identity (`me`). `_handlers` lists what each step does. The functions in `rules` return a changed control
-object, which `_swap` stores.
-
-The *epoch* increases with each claim and each recovery. `reach` names a point at which tests interrupt the agent.
+The machines coordinate only through the control object.
 """
 
 from __future__ import annotations

@@ -1,15 +1,7 @@
 """Keep Docker from starting on a host of the provider `ssh` until the disks with its data are mounted.
 
-Three folders are watched: the engine's data root, its `volumes`, and containerd's root. While the engine works, the
-agent calls `record` to save the *place* of each in MOUNTS_FILE. Before the engine starts, it calls
-`wait_until_present`.
-
-A place is a mount point and a path inside that file system. With a disk at /data, the place of /data/docker is
-{"mount": "/data", "path": "/docker"}. A plain folder of the root file system has the place {}, which is not recorded.
-
-A folder is *present* if it is at its recorded place again. It is also present if its *marker* file names that place,
-since the host's owner has then moved the folder together with the marker. The marker is rewritten for each new place,
-so the old copy that a move leaves below a mount point does not count.
+While the engine works, `record` saves where its folders are. Before it starts, `wait_until_present` compares them with
+that record.
 """
 
 from __future__ import annotations
@@ -26,9 +18,13 @@ from bootstrap.agent.errors import Attempts
 from bootstrap.agent.files import canonical, read_file, read_json, replace_file
 from bootstrap.agent.protocol.names import MOUNTS_FILE
 
+# This file names its folder's recorded place. A folder with it counts as present at another place too, since the
+# host's owner has then moved it. It is rewritten for each new place, so the old copy that a move leaves below a mount
+# point does not count.
 MARKER = ".bootstrap-place"
 _POLL_INTERVAL = 2.0  # seconds
 _RETRY_INTERVAL = 30.0  # seconds between two requests to systemd
+# A place says where a folder is. With a disk at /data, that of /data/docker is {"mount": "/data", "path": "/docker"}.
 _Places = dict[str, dict[str, str]]  # by folder: its `mount` point, and its `path` inside that file system
 
 

@@ -1,11 +1,7 @@
 """Give overlay networks the right MTU if the network between the nodes carries less than 1500 bytes.
 
-Without an option, the engine assumes 1500 bytes for every overlay network, including `ingress` and the networks of
-stacks. Since version 24.0, daemon.json can have a default for this option, which applies to all of them.
-
-The agent calls `measure` at boot. When it writes daemon.json, it gets the MTU from `accepted` and puts it in with
-`add`; `remove` undoes that. An MTU of 0 means that the engine's own default applies. `this_node.remember` and `recall`
-keep values on this machine's disk, across reboots.
+The engine assumes 1500 bytes for every overlay network, including `ingress`. Since version 24.0, daemon.json can have
+another default for all of them.
 """
 
 from __future__ import annotations

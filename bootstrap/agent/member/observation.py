@@ -1,11 +1,4 @@
-"""Read the facts from which the agent on a node decides its next step, such as joining or leaving the swarm.
-
-The agent's loop calls `Observer.read`, and passes the result to `steps.next_step`, whose action is DONE if the node has
-nothing to do.
-
-The *control object* is the JSON document through which all machines of the cluster coordinate. It is kept in the
-cluster's `store`. With the provider ssh, the store is inside the swarm itself (`store.in_engine`).
-"""
+"""Read the facts from which the agent on a node decides its next step, such as joining or leaving the swarm."""
 
 from __future__ import annotations
 
@@ -83,8 +76,7 @@ class Observer:
 
         - `local.refused`: the managers reject this worker, because it was removed from the swarm.
         - `local.voters`: the members of this manager's raft, if the control object lists the manager as removed.
-        - `me.state` changes from RESERVE (it may be for its pool's warm pool of stopped machines) to "running" once the
-          leader has listed the machine in `started`.
+        - `me.state` changes from RESERVE to "running" once the leader has listed the machine in `started`.
         """
         self._on_answer()
         if local.state == "pending" and local.was_member and me.role == "worker":

@@ -1,9 +1,6 @@
 """Reuse the engine's last answer to `GET /info` while a ping and the engine's files show no change.
 
 For each answer, the engine starts two programs and calls containerd. That costs 25 times as much CPU time as a ping.
-
-In each round, the caller first tries `confirm`, and calls `observe` if that returns None. It sets the longest age of an
-answer with `keep_for`; until then, none is reused.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ class _Answer(NamedTuple):
 
 
 class RecentState:
-    """The state of an engine that is an active member of a swarm.
+    """The state of an engine that is an active member of a swarm. Call `observe` if `confirm` returns None.
 
     `unchecked` is for the watchdog, which restarts an engine that hangs. An engine can answer pings while `GET /info`
     hangs, so a hang may have begun earlier than it was noticed. When `confirm` rejects an answer after a successful
@@ -60,7 +57,7 @@ class RecentState:
         return local
 
     def keep_for(self, seconds: float) -> None:
-        """Set the age at which an answer is not used any more."""
+        """Set the age at which an answer is not used any more. Until the first call, none is reused."""
         self._max_age = seconds
 
     def confirm(self) -> Local | None:

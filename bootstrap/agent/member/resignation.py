@@ -1,11 +1,4 @@
-"""A worker that a person has promoted demotes itself if its machine is terminated and the leader cannot demote it.
-
-That is so in two cases. No group waits for a spot machine, so the leader's steps take too long. And a leader that is a
-promoted worker itself may neither list the machines nor take the lease.
-
-A worker's machine may not use the lease or read the managers' health reports, so the guard judges by swarm's word alone.
-Swarm also checks the quorum when it removes the member from raft.
-"""
+"""A worker that a person has promoted demotes itself if its machine is terminated and the leader cannot do that."""
 
 from __future__ import annotations
 
@@ -18,7 +11,13 @@ from bootstrap.agent.swarm.watch import find_changing
 
 
 def resign(context: Context, me: Machine, own_id: str) -> None:
-    """Begin the demotion of this promoted worker, unless the leader does it. Raises Refused or EngineError."""
+    """Begin the demotion of this promoted worker, unless the leader does it. Raises Refused or EngineError.
+
+    The leader cannot in two cases. No group waits for a spot machine, so the leader's steps take too long. And a leader
+    that is a promoted worker itself may neither list the machines nor take the lease.
+    A worker's machine may not use the lease or read the beats, so the guard judges only by what swarm reports. Swarm
+    also checks the quorum when it removes the member from raft.
+    """
     all_nodes = nodes.read(context.engine)
     own = nodes.find(all_nodes, own_id)
     has_promoted_leader = any(node.leader and node.is_promoted for node in all_nodes)

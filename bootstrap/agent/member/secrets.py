@@ -1,10 +1,6 @@
-"""Copy the swarm's secrets, which are the two join tokens and the unlock key, from the engine to the cluster's store.
+"""Copy the swarm's secrets, which are the two join tokens and the unlock key, from the engine to the store.
 
-The store (`context.store`) keeps versioned secrets, which other machines read to join or to unlock. It also has
-the *control object*, the cluster's shared JSON document. All machines read that, so it only gets a *pointer* to each
-secret: {"version": its version in the store, "fp": its fingerprint, "at": when it was stored}.
-
-A manager calls `write_secrets` after it has created or recovered the swarm, and the leader calls it for later changes.
+All machines read the control object, so it only gets a pointer to each secret.
 """
 
 from __future__ import annotations

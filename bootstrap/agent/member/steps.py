@@ -1,28 +1,7 @@
 """Decide a node's next step towards its swarm. These are pure functions; membership.py takes the step.
 
-`next_step` has three inputs. `me` is this machine, as the provider describes it. The other two are:
-
-`control`, the *control object*: a JSON document that all machines share.
-
-- `phase` is EMPTY at first. It is CLAIMED while one manager (`holder`) creates the swarm, and FORMED once that manager
-  has *published* the swarm by writing its ID there. `epoch` increases with each claim and each recovery.
-- `seats` limits the number of managers: a machine takes a seat before it joins as one. The seat gets a `node_id` after
-  the join, and is marked `lost` when the machine reports that it has lost its swarm.
-- `managers` lists the raft members, and `removed` the IDs of removed nodes.
-- Only clusters on ssh hosts have `founder`, `machines`, and `adopt`, the ID of an existing swarm to publish.
-
-`local`: what this node's engine reports, and what the machine remembers.
-
-- `state` is Docker's: inactive, pending, active, error or locked. `control_available` means "this engine is a manager".
-- `epoch`, `joined_uid` and `joined_as` are the remembered epoch, cluster ID and node ID; 0 or "" if there is none.
-
 The first manager goes through CLAIM, INIT and PUBLISH, further managers through TAKE_SEAT and JOIN, and workers only
-through JOIN. All end with DONE. Besides WAIT and UNLOCK, the other actions are:
-
-- WIPE leaves the swarm, so that the node can join again. SET_ASIDE does the same, but keeps a manager's raft log.
-- PENDING and SEARCH wait for the engine, and leave the swarm if that takes too long.
-- TAKE_OVER takes the claim from a manager that has failed. LOSE_SEAT marks this machine's seat as `lost`.
-- IDLE: the machine must not join. FOREIGN: it is in a swarm that only a person may make it leave.
+through JOIN. All end with DONE.
 """
 
 from __future__ import annotations
@@ -102,9 +81,8 @@ def _unwanted(local: Local, me: Machine) -> Step | None:
     """Return the step of a machine that must not join, at least not now; None for all others."""
     if me.state in GONE and local.state in ("inactive", "pending", "error"):
         return Step(IDLE, "this machine is being terminated")
-    # The reserve is the machines that a pool prepares and keeps stopped until it grows. A machine that has joined
-    # before is not held back: it is only started for work, and the leader stops listing it as started once it has
-    # joined.
+    # A machine that has joined before is not held back: it is only started for work, and the leader stops listing it
+    # as started once it has joined.
     if me.state == RESERVE and local.state == "inactive" and not local.joined_uid:
         if me.waits:  # it cannot ask its group whether it is for the reserve
             return Step(IDLE, "this machine may be for the reserve: the leader lets it join when its pool needs it")

@@ -1,7 +1,4 @@
-"""Stop this node's task containers gracefully when swarm cannot, because the node is down or was removed.
-
-The agent's command `stop-tasks` calls `stop_tasks`. A node that is about to leave the swarm uses `StopBeforeLeaving`.
-"""
+"""Stop this node's task containers gracefully when swarm cannot, because the node is down or was removed."""
 
 from __future__ import annotations
 

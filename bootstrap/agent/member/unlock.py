@@ -1,12 +1,6 @@
-"""Unlock this manager's engine after a start. In an autolocked swarm, its data is encrypted with the unlock key.
+"""Unlock this manager's engine after a start.
 
-More exactly, the unlock key encrypts the node key (`swarm-node.key`), which encrypts the rest. Only the swarm can
-create a new unlock key, and every manager re-encrypts its node key at once, before bootstrap has saved the new unlock
-key in the cluster's secret store. If the power fails in that moment, no stored key fits. So each manager keeps a copy
-of its node key that a stored unlock key can decrypt, and falls back on that copy.
-
-`control` is the cluster's shared record. `control["secrets"]["unlock"]` names the *published* unlock key: its `version`
-in the store, and its fingerprint `fp`.
+In an autolocked swarm, the unlock key encrypts the node key (`swarm-node.key`), which encrypts the rest of the data.
 """
 
 from __future__ import annotations
@@ -62,6 +56,8 @@ def keep_node_key(context: Context, control: Control) -> None:
     """Update the kept copy of the node key if that has changed and the store has its unlock key.
 
     Deletes the copies if autolock was turned off. Runs on managers that are in the swarm.
+    When the swarm creates a new unlock key, every manager re-encrypts its node key at once, before the store has the
+    new key. If the power fails in that moment, no stored key fits the node key, but one fits the copy.
     """
     path = node_key_path(context)
     present = read_file(path)

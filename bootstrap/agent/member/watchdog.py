@@ -1,18 +1,4 @@
-"""Restart a Docker engine that has stopped responding, without risking the managers' quorum.
-
-The agent's main loop calls `answered` or `silent` after each request. The engine is restarted if all of this holds:
-
-- It has been silent for long enough, and the last restart is long enough ago. Both times are short for a node that was
-  removed from the swarm.
-- No operator has stopped it.
-- On a manager that was not removed, no other manager restarts at the same time.
-
-How managers ensure the last point depends on where the *control object*, the cluster's shared state, is stored:
-
-- On a cloud, it is outside the swarm. A manager first takes the *lease* in it, which only one manager can hold.
-- On ssh, it is in the swarm itself (`store.in_engine`). While the engine hangs, only a local copy can be read, and no
-  lease can be taken. So the managers take turns by the clock: see `_has_turn`.
-"""
+"""Restart a Docker engine that has stopped responding, without risking the managers' quorum."""
 
 from __future__ import annotations
 
@@ -77,7 +63,12 @@ class Watchdog:
             log(f"the engine does not respond and cannot be restarted: {explain(error)}")
 
     def _restart_if_due(self, control: Control, silence: float) -> None:
-        """Restart the engine, which has been silent for `silence` seconds, if the module's conditions hold."""
+        """Restart the engine, silent for `silence` seconds, if that is due and no operator has stopped it.
+
+        No two managers may restart at the same time. On a cloud, a manager first takes the lease. On ssh, the lease is
+        in the swarm itself, and cannot be taken while the engine hangs. So there the managers take turns by the clock.
+        A node that was removed from the swarm needs neither.
+        """
         # `recall` returns what the agent has saved on disk, including the last node ID.
         is_removed = this_node.recall(self._context).get("node_id") in control["removed"]
         interval = _REMOVED_RESTART_INTERVAL if is_removed else _RESTART_INTERVAL
