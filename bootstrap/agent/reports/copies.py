@@ -1,8 +1,4 @@
-"""The volumes of this node, and what they contain.
-
-Several nodes can have a volume of one name; each is a *copy* of it. A marker file in a copy shows that it is RETIRED
-(its data was moved to another node) or INCOMPLETE (a move or a restore has begun to fill it).
-"""
+"""The copies of volumes on this node, and what they contain."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Find what has broken in a node's own set-up while its engine still answers.
-
-report_loop.py runs these checks on each node, and reports the results to the managers. A `Fault` is a code such as
-"disk_full" or "bridge_down".
-"""
+"""Find what has broken in a node's own set-up while its engine still answers, for the node's report."""
 
 from __future__ import annotations
 

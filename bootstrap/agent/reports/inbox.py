@@ -1,8 +1,6 @@
-"""Keep the last report of each node in a manager's memory.
+"""Keep the last report of each node in a manager's memory, by node ID.
 
-Every REPORT_INTERVAL seconds, each node's agent sends the managers a report about its machine: its usage, its
-containers, and the loops of the agent that are stalled. Nodes can send anything, so each value is checked before it is
-kept. The parameter `node` is always a node ID.
+Nodes can send anything, so each value is checked before it is kept.
 """
 
 from __future__ import annotations

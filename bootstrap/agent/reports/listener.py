@@ -1,8 +1,4 @@
-"""The server on a manager that accepts the connections of the nodes' agents, within limits that no client can exceed.
-
-A node sends lines of JSON over TLS, and its certificate says which node it is. A connection without an ALPN name
-carries reports, which go to the inbox. A connection with one carries questions, which get an answer.
-"""
+"""The server on a manager that accepts the connections of the nodes' agents, within limits for each client."""
 
 from __future__ import annotations
 
@@ -33,7 +29,11 @@ _MAX_ALL_ATTEMPTS = 1000  # from all addresses; each costs a handshake
 
 
 class Listener:
-    """Listens on `address` until it is closed. Each connection has a thread, and each node at most one of each kind."""
+    """Listens on `address` until it is closed. Each connection has a thread, and each node at most one of each kind.
+
+    A node sends lines of JSON over TLS, and its certificate says which node it is. A connection without an ALPN name
+    carries reports, which go to the inbox. A connection with one carries questions, which get an answer.
+    """
 
     def __init__(
         self,

@@ -1,7 +1,4 @@
-"""Find out whether this host forwards the packets of its containers, by sending some. Nothing on the host is changed.
-
-A test runs on the host, and again in the *sandbox*, a network namespace that stands in for a container. If only the
-host gets an answer, it blocks its containers.
+"""Find out whether this host forwards the packets of its containers, by sending some. This changes nothing.
 
 `bootstrap doctor` also runs this file as a script, so it imports nothing from the agent.
 """
@@ -21,7 +18,8 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 
-# Each node has this network namespace for the routing mesh. It is attached to docker_gwbridge, as the tasks are.
+# Each node has this network namespace for the routing mesh. It is attached to docker_gwbridge, as the tasks are,
+# so it stands in for a container.
 SANDBOX = "/run/docker/netns/ingress_sbox"
 MAX_PEERS = 3
 _HOST_TIMEOUT = 0.5  # seconds

@@ -1,9 +1,4 @@
-"""Why this node's engine could not pull images.
-
-After a failed pull, the engine continues with the image that it may already have. If it has none, the task ends with a
-second error. Before engine 29.7, that says only that there is no such image. Since then it repeats the pull's error,
-which need not name the image. In both cases, only the engine's log shows that a pull has failed, and why.
-"""
+"""Find out from the engine's log why this node could not pull images."""
 
 from __future__ import annotations
 
@@ -24,7 +19,12 @@ _FIELD = re.compile(r'([\w.]+)=(?:"((?:[^"\\]|\\.)*)"|(\S*))')
 
 
 class PullWatch:
-    """Collects the reasons from the engine's log after tasks have changed. The agent's report loop calls it."""
+    """Collects the reasons from the engine's log after tasks have changed. The agent's report loop calls it.
+
+    After a failed pull, the engine continues with the image that it may already have. If it has none, the task ends
+    with a second error. Before engine 29.7, that says only that there is no such image. Since then it repeats the
+    pull's error, which need not name the image. So only the log shows that a pull has failed, and why.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

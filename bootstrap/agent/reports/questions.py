@@ -1,8 +1,4 @@
-"""A worker asks a manager which of some names of services and images are in use, so that its cleanup can keep those.
-
-A question is a line with a JSON list of names. The answer is a list of as many booleans, or null if the manager cannot
-list the services.
-"""
+"""A worker asks a manager which names of services and images are in use, so that its cleanup can keep those."""
 
 from __future__ import annotations
 
@@ -39,7 +35,11 @@ class Responder:
         self._names: Collection[str] | None = None
 
     def answer(self, line: bytes) -> bytes:
-        """Return the line that answers a question. Raises AgentError for an invalid question."""
+        """Return the line that answers a question. Raises AgentError for an invalid question.
+
+        A question is a line with a JSON list of names. The answer is a list of as many booleans, or null if the manager
+        cannot list the services.
+        """
         asked = _parse(line, str)
         with self._lock:
             if self._now() >= self._due:

@@ -1,17 +1,6 @@
-"""The agent's command `read-states`: report whether volumes and bind-mounted folders on this node have any files.
+"""The verb `read-states`: report whether volumes and bind-mounted folders on this node have any files.
 
-The command line asks this, for example, before a step that could lose their data. The states are string constants of
-the module `homes`:
-
-- EMPTY: it has no content, or does not exist.
-- FILLED: it has files. This is also assumed for a volume that cannot be inspected from this node, or to
-  which a running Redis will save.
-- ONLY_FOLDERS: it has nothing but empty folders.
-- RETIRED: a marker file says that its data was moved to another node.
-- INCOMPLETE: a marker file says that such a move, or a restore, has begun to fill it.
-- REMOTE: it is a folder on a file server.
-
-`context.paths.at(path)` returns where the agent finds a path of the host.
+The command line asks this before a step that could lose their data.
 """
 
 from __future__ import annotations
@@ -40,6 +29,8 @@ def read_states(context: Context, request: dict[str, list[list[str]]]) -> dict[s
 
     A location is [the name of a volume or the absolute path of a folder, a path within it or ""]. For example,
     {"locations": [["shop_db", ""], ["/srv/shop", "uploads"]]} can return {"states": ["filled", "empty"]}.
+    What does not exist is EMPTY, and a folder on a file server is REMOTE. A volume counts as FILLED if it cannot be
+    inspected from this node, or if a running Redis will save to it.
     """
     states = []
     list_containers = cache(lambda: context.engine.request("GET", "/containers/json") or ())

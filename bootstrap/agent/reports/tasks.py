@@ -1,11 +1,7 @@
 """Watch the tasks of this node: what the running ones use, and why the others have ended.
 
-The report loop calls `has_changed` and `update` of a TaskWatch, and builds this node's report from its properties.
-
-To spare the engine, containers are listed only after a sign of a change, or every two minutes. The main sign is the
-*stamp*, a number that changes when the engine changes a task. Usage is read from the cgroups, without the engine.
-
-An Ending has the `code` "memory" or "unhealthy", and for the latter the output of the health check as its `detail`.
+To spare the engine, containers are listed only after a sign of a change, or every two minutes. Usage is read from the
+cgroups.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""TLS between a node and a manager, with the certificates that the swarm has issued to their engines.
-
-A certificate has the node's ID as its common name, its role as its unit, and the swarm's ID as its organisation.
-"""
+"""TLS between a node and a manager, with the certificates that the swarm has issued to their engines."""
 
 from __future__ import annotations
 
