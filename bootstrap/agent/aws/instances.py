@@ -1,11 +1,4 @@
-"""List the machines of a cluster from EC2, with the state that their Auto Scaling group gives them.
-
-A lifecycle hook makes a group wait until bootstrap completes the hook. Two fields of a `Machine` name such a group:
-`awaited_by` if it waits before it puts the machine in service, and `taken_by` if it waits before it terminates it.
-
-A group's *reserve* is its warm pool of stopped, prepared machines. NOWHERE stands in for a missing address. `query`
-calls an action of AWS and returns its XML.
-"""
+"""List the machines of a cluster from EC2, with the state that their Auto Scaling group gives them."""
 
 from __future__ import annotations
 

@@ -1,20 +1,4 @@
-"""The machines of a cluster on AWS, from EC2, Auto Scaling and the instance metadata service.
-
-`AwsMetadata` implements the agent's interface `Metadata`. Each node's agent calls `identity` and `arrive`, and the
-leader calls the methods about other machines and pools. All raise MetadataUnavailable if AWS gives no usable answer:
-`translated(kind, where)` turns the errors in its block into `kind`. `query` calls an action of AWS and returns its XML.
-
-A *group* is the Auto Scaling group of a pool, and its *reserve* is its warm pool of stopped, prepared machines. Two
-lifecycle hooks make a group wait for our answer:
-
-- ARRIVAL_HOOK, before it puts a new instance in service. The machine answers with `arrive`, or the leader with
-  `welcome`. `Machine.awaited_by` names the waiting group.
-- DRAIN_HOOK, before it terminates an instance. The leader extends the wait with `keep` while it empties the node, and
-  ends it with `release`. `Machine.taken_by` names the waiting group.
-
-A `Machine` is a named tuple. Its `state` is pending, running, stopped, terminating or terminated, or RESERVE if it is
-meant for the warm pool and must not join the swarm.
-"""
+"""The machines of a cluster on AWS, from EC2, Auto Scaling and the instance metadata service."""
 
 from __future__ import annotations
 
@@ -66,7 +50,11 @@ _TRANSIENT_CODES = (
 
 
 class AwsMetadata(Metadata):
-    """The Metadata of AWS. A machine's own fixed data is read once, its state each time."""
+    """The Metadata of AWS. A machine's own fixed data is read once, its state each time.
+
+    A reserve is a warm pool. Two lifecycle hooks make a group wait: ARRIVAL_HOOK for `arrive` or `welcome`, and
+    DRAIN_HOOK for `release`. The methods raise MetadataUnavailable if AWS gives no usable answer.
+    """
 
     registries = r"([0-9]{12})\.dkr\.ecr\.([a-z0-9-]+)\.amazonaws\.com(\.cn)?"
 

@@ -1,16 +1,7 @@
 """A small program that fetches a request from the cluster's S3 bucket, and carries it out on this machine.
 
-The `bootstrap` command runs commands on AWS machines through SSM Run Command. AWS records each such script, and limits
-its size and output. So `bootstrap` stores a command that needs stdin in the bucket, and lets SSM run this program with
-the arguments CLUSTER REGION NAME PASSWORD_FILE. The source is sent with each call, appended to `web.py` and `fetch.py`, so that it
-also works on a machine without a working agent. Therefore this file may import nothing else of the agent.
-
-A request is compressed, and encrypted with the password in that file, which this program deletes. It is JSON of one of
-two kinds:
-
-- With `argv`, `stdin` and `timeout` (seconds), it is a command to run.
-- Otherwise it asks to upload the file `reply` in `folder`, which has the long output of an earlier command, to a
-  presigned URL. That URL is given as `endpoint`, `path`, `query` and `headers`.
+Its source is sent with each call, after `web.py` and `fetch.py`, so that it works without an agent. So it may import
+nothing else of the agent.
 """
 
 from __future__ import annotations
@@ -107,7 +98,14 @@ def upload_reply(request: dict[str, Any]) -> int:
 
 
 def relay(cluster: str, region: str, name: str, password_file: str, *, stdout: int = 1, stderr: int = 2) -> int:
-    """Read a request, run its command or upload a reply, and return the exit code of this program."""
+    """Read a request, run its command or upload a reply, and return the exit code of this program.
+
+    AWS records each script of SSM Run Command, and limits its size and output. So the command line stores a command
+    that needs stdin in the bucket, compressed and encrypted, and lets SSM run this program. A request is one of:
+    - A command to run, with `argv`, `stdin` and `timeout` (seconds).
+    - An upload of the file `reply` in `folder`, which has the long output of an earlier command, to a presigned URL.
+      That URL is given as `endpoint`, `path`, `query` and `headers`.
+    """
     try:
         request = decrypt_request(read_request(cluster, region, name), password_file)
         return run_command(request, stdout, stderr) if "argv" in request else upload_reply(request)

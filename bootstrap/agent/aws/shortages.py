@@ -1,7 +1,4 @@
-"""Handle a shortage of machines on AWS: count those that an Auto Scaling group cannot start, and stop requesting them.
-
-To stop requesting them, the caller protects the existing instances from scale-in (`set_protection`), lowers the desired
-capacity (`withdraw`), and later lifts the protection (`end_protection`).
+"""Count the machines that an Auto Scaling group cannot start, and stop requesting them.
 
 The functions raise OSError or ValueError, which the caller translates.
 """

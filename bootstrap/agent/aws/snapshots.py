@@ -1,12 +1,6 @@
-"""Find out whether AWS takes the scheduled snapshots of the cluster's data disks.
+"""Find out whether AWS takes the scheduled snapshots of data disks, for the agent and the command line.
 
-The data disks of a pool (a set of workers) share one policy of Data Lifecycle Manager. The agent reads the policies and
-snapshots with `read_snapshots`. The command line reads them with AWS's SDK, and also calls `describe_snapshots`.
-
-A disk's `SnapshotState` has the schedule's `interval` in seconds, the time `since` which the schedule applies, and the
-time of the `last` complete snapshot. `failure` is a sentence if the schedule has stopped or its last snapshot has
-failed. `delay` says why the next snapshot is not complete, and is shown only once that snapshot is overdue. `fix` is
-the advice for the failure or the delay.
+The data disks of a pool share one policy of Data Lifecycle Manager.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""The cluster's store on AWS: objects in an S3 bucket, and secrets such as the join tokens in SSM Parameter Store.
+"""The cluster's store on AWS: objects in an S3 bucket, and secrets in SSM Parameter Store.
 
-All calls use the role of this machine. The functions before `AwsStores` read AWS's answers, and also serve the calls to
-EC2, Auto Scaling and STS. Errors only contain AWS's code, as its text may repeat what was sent.
+The functions that read AWS's answers also serve the calls to EC2, Auto Scaling and STS.
 """
 
 from __future__ import annotations
@@ -33,7 +32,10 @@ def encode(query: dict[str, str]) -> str:
 
 
 class RefusedError(OSError):
-    """The service answered with an error; `code` is its name for it."""
+    """The service answered with an error; `code` is its name for it.
+
+    The message contains only that code, because AWS's text may repeat what was sent.
+    """
 
     def __init__(self, answer: Answer) -> None:
         self.code = code(answer)
