@@ -1,7 +1,6 @@
-"""Get access tokens of a pool's service account, and offer them to containers as the metadata server does.
+"""Get access tokens of a pool's service account (`identity`), and offer them to containers as GCP does.
 
-The service account is the pool's `identity` in the inventory. An account that can reach the cluster's secrets is
-refused, because Google cannot limit its tokens.
+An account that can reach the cluster's secrets is refused, because Google cannot limit its tokens.
 """
 
 from __future__ import annotations

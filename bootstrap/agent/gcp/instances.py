@@ -1,8 +1,4 @@
-"""Interpret the JSON in which Compute Engine describes instances, members of groups and lists. No API is called.
-
-A group is a managed instance group. Its *reserve* is its standby pool of stopped, prepared machines. The `*_MARK`
-constants are the keys of labels that bootstrap puts on instances.
-"""
+"""Interpret the JSON in which Compute Engine describes instances, members of groups and lists. No API is called."""
 
 from __future__ import annotations
 

@@ -1,20 +1,4 @@
-"""List and control the machines of a cluster on GCP, through Compute Engine and the metadata server.
-
-This implements `Metadata` for the agent on the nodes. Each node calls `identity`; the swarm's leader also calls the
-methods about other machines and pools. They raise MetadataUnavailable if Google gives no usable answer.
-
-Each pool of workers is a managed instance *group*. Its *reserve* is its standby pool of stopped, prepared machines. A
-*member* is Google's entry for a machine that the group has or wants: `currentAction` is what the group is doing,
-`instanceStatus` is missing until the machine exists, and `targetStatus` is the state that it should reach.
-
-These fields of the named tuple `Machine` matter here:
-
-- `instance`: Google's numeric ID.
-- `state`: pending, running, stopped, terminating or terminated, or RESERVE while the machine may not join.
-- `taken_by`: what is about to terminate the machine, GROUP or SPOT; otherwise "".
-- `waits`: set if its group has a reserve. The machine may then only join once the leader has named it.
-- `uid`: the unique ID of its cluster.
-"""
+"""List and control the machines of a cluster on GCP, through Compute Engine and the metadata server."""
 
 from __future__ import annotations
 
@@ -83,6 +67,7 @@ class GcpMetadata(Metadata):
     The same happens if a group stops a node for its reserve. Google does not tell a new machine whether it is for the
     reserve. Workers may not ask the group, since the role for that also shows all other machines of the project. So the
     leader names the machines that may join.
+    A reserve is a standby pool. The methods raise MetadataUnavailable if Google gives no usable answer.
     """
 
     registries = r"([a-z0-9-]+\.)?gcr\.io|[a-z0-9-]+-docker\.pkg\.dev"
@@ -219,7 +204,11 @@ class GcpMetadata(Metadata):
         return f"{self._regional(GROUPS)}/{cluster}-pool-{pool}"
 
     def _list_members(self, group: str) -> list[Mapping[str, Any]]:
-        """Return the machines that the group at this path has or wants."""
+        """Return the machines that the group at this path has or wants.
+
+        In each, `currentAction` is what the group is doing, `instanceStatus` is missing until the machine exists, and
+        `targetStatus` is the state that it should reach.
+        """
         path = f"{group}/listManagedInstances"
         query = urlencode(
             {"fields": "managedInstances(id,name,instance,instanceStatus,targetStatus,currentAction,lastAttempt)"}

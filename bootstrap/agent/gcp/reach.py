@@ -1,9 +1,6 @@
-"""Find out whether the service account that containers get has a permission that leads to the cluster's secrets.
+"""Find out whether the service account of containers has a permission that leads to the cluster's secrets.
 
-Google cannot limit an account's tokens, so the server that gives them to containers refuses such an account.
-
-The permissions are tested with the account's own token. So the answer includes custom roles, and roles from groups and
-folders.
+The account's own token is used, so the answer includes custom roles, and roles from groups and folders.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Read the state of the scheduled snapshots of data disks on Compute Engine, for the agent and the command line.
-
-The result is a `SnapshotState`: the schedule's `interval` in seconds, `since` when it applies to the disk, and the time
-of the `last` complete snapshot. `failure` is a sentence if the schedule has stopped or its last snapshot has failed.
-`delay` says why the next one is not complete, and is shown only once that is overdue. `fix` is the advice for either.
-"""
+"""Read the state of the scheduled snapshots of data disks on Compute Engine, for the agent and the command line."""
 
 from __future__ import annotations
 
