@@ -1,15 +1,7 @@
 """The types that all health rules share. The other modules of this package have the rules.
 
-A rule is a function that gets the `Facts`, which are all that is known about a cluster, and contacts nothing. It yields
-a `Problem` for each fault, or a `Note` for each remark. The command line applies the rules for `status` and the
-dashboard, and the managers for alerts.
-
-A problem that may end by itself has a `Passing`. For example, a node that is not ready just after its machine has
-started gets `Passing(left=120)`: for 120 more seconds the user is advised to wait, and after that gets the problem's
-`fix`.
-
-A *subject* is a text that names what a problem is about, such as `node m1`. The managers measure for each subject how
-long it has had a problem. A *run* is a command that holds the cluster's lock, such as `up` or `roll`.
+A rule gets the `Facts`, contacts nothing, and yields a `Problem` for each fault or a `Note` for each remark. The
+command line applies the rules for `status` and the dashboard, and the managers for alerts.
 """
 
 from __future__ import annotations
@@ -94,6 +86,7 @@ class Passing(NamedTuple):
 
     `advice` is shown in place of the fix until then. It begins with "wait"; "" means `Facts.wait`. `usual` means that
     the problem normally ends by itself.
+    For example, a node that is not ready just after its machine has started gets `Passing(left=120)`.
     """
 
     left: float
@@ -180,7 +173,7 @@ class Facts:
 
     @property
     def up(self) -> str:
-        """The command that repairs most problems. If a `down` has started, this is `down`."""
+        """The text of the command that repairs most problems: `bootstrap up FILE`, or `down` if that has started."""
         return self.command("down" if (self.control or NO_CONTROL)["phase"] == DESTROYED else "up")
 
     @property

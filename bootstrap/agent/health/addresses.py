@@ -1,9 +1,4 @@
-"""Find overlay networks that are nearly full, and nodes without an address in `ingress`, the network of the routing mesh.
-
-`Facts` is all that is known about the cluster; `facts.command` and `facts.up` return commands for the user. A `Problem`
-has a code, a node's name or None, a message and a fix. An `AddressUse` describes one network: `room` is the number of
-its addresses, `needed` how many its tasks, services and nodes need, and `ports` has the published ports by service.
-"""
+"""Find overlay networks that are nearly full, and nodes without an address in `ingress`."""
 
 from __future__ import annotations
 

@@ -1,19 +1,4 @@
-"""Decide whether the user must act on a problem in `bootstrap status`, or should wait. No other module decides this.
-
-Each health check gives its `Problem` a `fix`, which says what the user can do. If the problem may end by itself, the
-check adds a grace period, `passing`, with the seconds that are `left`. A *run* is a command that holds the cluster's
-lock, such as `up`.
-
-- Without a grace period, the user must act at once.
-- During the grace period, the advice is to wait. After it, the advice is to wait only while a run is working.
-- A grace period can restart forever, for example if a node keeps changing. So the user must act anyway once a problem
-  has lasted too long: see `_is_overdue`.
-- During a split, only the split itself has a cure. Whatever repairs a network or starts a machine can connect the
-  sides, which deletes the data of one of them.
-
-`facts` is all that is known about the cluster. `facts.control` is the cluster's stored record, whose `phase` is FORMED
-while the swarm exists, and DESTROYED once `down` has begun to delete it.
-"""
+"""Decide whether the user must act on a problem, or should wait. No other module decides this."""
 
 from __future__ import annotations
 
@@ -42,6 +27,10 @@ def advise_note(facts: Facts, note: Note) -> ProblemEntry:
 
 
 def _must_postpone(facts: Facts, problem: Problem) -> bool:
+    """Return whether a split forbids the problem's cure.
+
+    Whatever repairs a network or starts a machine can connect the sides, which deletes the data of one of them.
+    """
     return facts.split is not None and problem.code != "split"
 
 
@@ -55,7 +44,11 @@ def _keep_images(facts: Facts, problem: Problem, fix: str) -> str:
 
 
 def _describe_wait(facts: Facts, problem: Problem) -> str:
-    """Return the advice to wait; "" if the user must act."""
+    """Return the advice to wait; "" if the user must act.
+
+    Without a grace period (`passing`), the user must act at once. During it, the advice is to wait. After it, the
+    advice is to wait only while a run is working.
+    """
     passing = problem.passing
     run = _find_working_run(facts)
     # Once `down` deletes the cluster, nothing is worth repairing. Before that, `down` holds the lock only to ask for
@@ -72,10 +65,9 @@ def _describe_wait(facts: Facts, problem: Problem) -> str:
 
 
 def _is_overdue(facts: Facts, problem: Problem, *, during_run: bool) -> bool:
-    """Return whether the problem, or the problem that causes it, has lasted too long, regardless of its grace period.
+    """Return whether the problem, or its cause, has lasted too long, regardless of its grace period.
 
-    `facts.lasted(key)` returns the seconds for which the managers have seen a problem, and `problem.cause` is such a
-    key. The failures of a service are timed under a separate key, because it may first have waited for a node.
+    A grace period can restart forever, for example if a node keeps changing.
     """
     failing_for = facts.lasted(failing_subject(problem.key)) if problem.code in _FAILING_CODES else 0.0
     if failing_for >= CRASH_LOOP_LIMIT and not during_run:

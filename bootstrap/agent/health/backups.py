@@ -1,23 +1,4 @@
-"""Find the problems of backups of data in a manager's report, such as failed backups and unfinished restores.
-
-An item is an entry of `backup.data` in the inventory: a volume or a database. Its backups are the snapshots of a restic
-repository. A backup is good, or else doubtful: either small (much smaller than the last good one) or suspect (made
-after an incomplete restore). A restore test loads a dump into a temporary server, to prove that it can be restored. Upkeep is
-the leader's check of the repository, and its removal of old backups.
-
-`Facts` is all that is known about the cluster; `facts.command(...)` and `facts.up` are command lines to show to the
-user. A `Problem` has a code, a node's name or None, a message, a fix, and optionally a `Passing`, which says for how
-many seconds the problem may still end by itself. DURING_RUN marks a problem that a running command, such as `up`, can
-cause or end. `subject` identifies a problem while its code and message change.
-
-The keys of the report are:
-
-- `missing`: the items that an unfinished `up --restore` has yet to restore.
-- `restoration`: a restore that has not succeeded yet. `aborted` has the items that an incomplete one has written to.
-- `writes`: false if the cluster only reads the repository, or if it belongs to another cluster.
-- `items`: for each one, its newest `good` backup, a newer `doubtful` one, a `rival` one from another cluster, its last
-  restore test (`trial`), its interval (`every`), when it is `due`, and its `failures` since the last success.
-"""
+"""Find the problems of backups of data in a manager's report, such as failed backups and unfinished restores."""
 
 from __future__ import annotations
 
@@ -178,7 +159,7 @@ def _advise_accepting(facts: Facts, name: str) -> str:
 
 
 def _judge_upkeep(facts: Facts, report: BackupsReport, now: float) -> Iterator[Problem]:
-    """Yield a problem if the check of the repository fails, and one if the removal of old backups does."""
+    """Yield a problem if the leader's check of the repository fails, and one if its removal of old backups does."""
     for kind, attempts in report["upkeep"].items():
         awaits_lock = attempts["code"] == "repository_locked" and now - attempts["failing_since"] < _LOCK_TIME
         if not attempts["failures"] or awaits_lock:

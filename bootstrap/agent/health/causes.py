@@ -1,15 +1,4 @@
-"""Health rules for services whose tasks fail repeatedly, and the advice for each known cause of a failure.
-
-The rules read `Facts`, which is all that is known about the cluster, and return a `Problem` (code, hostname or None,
-message, fix) or a `Note`, which has the same form but leaves the cluster healthy.
-
-A service's `series` describes the recent failures of its tasks: their `count`, the median `interval_s` between them,
-the last `error`, and its `cause` if a node knows it, such as {"code": "memory_limit", ...}.
-
-A problem with a `Passing` may still end by itself, so for that time the user is advised to wait instead of to apply the
-fix. `grace(limit, *ages)` returns a Passing that ends `limit` seconds after the most recent of the events with these
-ages. The Passing DURING_RUN lasts only while a command such as `up` or `roll` runs.
-"""
+"""Health rules for services whose tasks fail repeatedly, and the advice for each known cause of a failure."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Explain why a machine cannot use its data disk, which is the disk for volumes that outlives the machine.
-
-The node's `report` may have a `problem`, with a `code`, a description (`what`), a `reason` and a `fix`. `Problem` takes
-the code, the hostname, the message and the advice, and a `Passing` with the seconds in which it may end by itself.
-"""
+"""Explain why a machine cannot use its data disk."""
 
 from __future__ import annotations
 

@@ -1,13 +1,6 @@
 """Turn the faults that nodes report about their own machines into problems and notes.
 
-These problems block no command, since `replace` or `roll` may be the cure. A hidden route is a route of the host that
-overlaps the subnet of one of Docker's bridges, so that containers cannot reach its addresses.
-
-`Facts` is all that is known about the cluster; `facts.command` and `facts.up` return commands for the user.
-`facts.reports_by_name` has each node's report: the codes of its `faults`, its `usage`, its `disk_contents`, its
-`hidden_routes`, and the services that have lost a process (`killed_in`). `facts.document` is the status so far. On
-`ssh`, `facts.control["machines"]` has a record for each host, with `unproven_network` until it has passed the network
-test of `up`. A Problem or Note has a code, a node's name, a message and a fix.
+These problems block no command, since `replace` or `roll` may be the cure.
 """
 
 from __future__ import annotations
@@ -83,6 +76,7 @@ def note_hidden_routes(facts: Facts) -> Iterator[Note]:
 
     A wide route, such as 172.16.0.0/12 of a VPN, loses only a part, which is often unused. Other bridges than
     docker_gwbridge have no tasks, but builds and containers outside the swarm.
+    A route of the host is hidden if it overlaps a bridge's subnet, so that containers cannot reach its addresses.
     """
     for name, state in facts.reports_by_name.items():
         wide = (hidden for hidden in state["hidden_routes"] if not _is_inside(hidden))

@@ -1,18 +1,4 @@
-"""Describe the homes of volumes for `status`, and report lost homes with the commands that recover from the loss.
-
-The *home* of a volume is the machine or data disk that has its files. A placement constraint lets the volume's services
-run only there, so they wait while the home is missing. `Facts` is all that `status` has gathered about the cluster.
-
-The cluster's shared document, `facts.control`, has the `Home` of each volume in `homes`:
-
-    name      the name of the disk, or the machine's hostname
-    id        the provider's ID of the disk or machine; `is_disk` says which
-    services  the services that mount the volume
-    retired   the names of former homes that may still have a copy, by their ID
-
-A machine can join again with an empty disk. So as a new node it is an *unconfirmed* home until `up` has found the
-volume.
-"""
+"""Describe the homes of volumes for `status`, and report lost homes with the commands that recover from the loss."""
 
 from __future__ import annotations
 
@@ -62,7 +48,10 @@ def _find_node(facts: Facts, volume: str) -> NodeStatus | None:
 
 
 def find_lost(facts: Facts) -> Iterator[Problem]:
-    """Yield a problem for each volume whose home is lost or unconfirmed."""
+    """Yield a problem for each volume whose home is lost or unconfirmed.
+
+    A machine can join again with an empty disk. So as a new node it is unconfirmed until `up` has found the volume.
+    """
     for volume in sorted(_read_homes(facts)):
         if problem := _judge(facts, volume):
             yield problem

@@ -1,11 +1,4 @@
-"""Find placement constraints that refer to a node by a wrong name, so that plans and `status` can suggest a fix.
-
-A node has two names, and a constraint (`rule`) can compare either:
-
-- Its *name* is the one that `bootstrap status` shows: `node.labels.bootstrap.name == web1` (NAME_KEY).
-- Its *hostname* is the one that swarm knows: `node.hostname == debian` (HOSTNAME_KEY). It can differ from the name, and
-  need not be unique.
-"""
+"""Find placement constraints that refer to a node by a wrong name, so that plans and `status` can suggest a fix."""
 
 from __future__ import annotations
 
@@ -15,6 +8,8 @@ from typing import NamedTuple
 from bootstrap.agent.health import Facts, shorten_list
 from bootstrap.agent.protocol.constraints import HOSTNAME_KEY, NAME_KEY, parse_constraint
 
+# A node's name is the one that `bootstrap status` shows: `node.labels.bootstrap.name == web1` (NAME_KEY). Its hostname
+# is the one that swarm knows, and need not be unique: `node.hostname == debian` (HOSTNAME_KEY).
 Hostnames = Mapping[str, str]  # {name: hostname} of the nodes; "" if the hostname is unknown
 
 

@@ -1,18 +1,4 @@
-"""Build the part `https` of the status, and find its problems and notes.
-
-Each *entry node* runs a proxy (the service PROXY). The certificate service (CERTS) obtains the certificates for all
-proxies. A manager checks them all, and sends a `report` with these keys, among others:
-
-- `entries`: the state of each proxy, by node. It has the `error` if the proxy does not answer, whether its
-  configuration is `current`, and `incomplete` if there was no time for some checks.
-- `sites`: the state of each site. This key is missing if the certificate service does not answer.
-- `error`: in place of all other keys, if the manager itself has not answered.
-
-`facts` is everything else that is known about the cluster. A `Problem(code, node, message, fix)` makes the cluster
-unhealthy, and a `Note` does not. A problem can have a `Passing`: the time in which it may end by itself, as after the
-start of a task or a node. `explain_start` and `explain_silence` return the given problem, either linked to the problem
-that causes it or with a `Passing`. `facts.unseen` returns the problem that something could not be checked.
-"""
+"""Build the part `https` of the status from a manager's report, and find its problems and notes."""
 
 from __future__ import annotations
 

@@ -1,12 +1,6 @@
 """Report HTTPS sites whose service the proxies or visitors do not reach.
 
-An entry node runs the HTTPS proxy (the service PROXY), which passes the requests for a site to a *backend*,
-SERVICE:PORT. The service CERTS manages the certificates. STACK is the stack of these two.
-
-Problems make the cluster unhealthy, and notes do not. While `up` or `roll` waits for the cluster (`facts.for_wait`),
-some problems of single sites become notes, so that they block no repair. A problem's `passing` says for how many
-seconds it may still end by itself; a `final` problem never does. `explain_silence` returns a problem with its cause if
-that is known, and otherwise with such a time.
+While `up` or `roll` waits for the cluster, some problems of single sites become notes, so that they block no repair.
 """
 
 from __future__ import annotations

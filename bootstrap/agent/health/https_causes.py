@@ -1,13 +1,4 @@
-"""Helpers for the health checks of HTTPS: add a cause or a grace period to a `Problem`, and build common advice.
-
-PROXY is the service that runs a proxy on each node that receives HTTPS traffic, and CERTS is the service that obtains
-certificates. `facts` is what is known about the cluster. `report["tasks"]` maps the name of a service to
-{"nodes": the IDs of the nodes with its tasks, "changed_at": when one of the tasks last changed its state}.
-
-A problem's `passing` is its grace period: for `passing.left` more seconds the problem may end by itself, and the user
-is advised to wait. An *age* is the number of seconds since an event, or None if that is unknown. `time_left(limit,
-*ages)` is what remains of `limit` seconds after the most recent event, and `grace` returns that as a `Passing`.
-"""
+"""Add a cause or a grace period to a problem of HTTPS, and build the advice that its health rules share."""
 
 from __future__ import annotations
 

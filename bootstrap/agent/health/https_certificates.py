@@ -1,12 +1,6 @@
-"""Find the problems and notes of the HTTPS sites' certificates, for the cluster's status.
+"""Find the problems and notes of the HTTPS sites' certificates.
 
-The certificate service (CERTS) obtains the certificates, and the proxies (PROXY) on the *entry nodes* serve them. A
-manager's report has both sides: `sites[name]["issued"]` is the certificate that the service has, and a `leaf` is the
-one that a proxy gives to visitors. A certificate `begins` and `expires` at Unix times.
-
-A problem makes the cluster unhealthy, and a note does not. A certificate that cannot be obtained is only a note: before
-the first `up`, DNS cannot point to the entry nodes. `facts` is what else is known about the cluster; `facts.for_wait`
-is true while `up` or `roll` waits for it to become healthy.
+The certificate service has the `issued` certificate of a site, and a proxy gives a `leaf` to visitors.
 """
 
 from __future__ import annotations
@@ -109,7 +103,10 @@ class Certificates:
             )
 
     def notes(self, facts: Facts) -> Iterator[Note]:
-        """Yield notes for certificates that cannot be obtained or expire soon."""
+        """Yield notes for certificates that cannot be obtained or expire soon.
+
+        One that cannot be obtained is no problem, because DNS cannot point to the entry nodes before the first `up`.
+        """
         for name, site in self.sites.items():
             subject = f"certificate {name}"
             if site["failure"]:

@@ -1,17 +1,4 @@
-"""Find out whether the present run of a service in one of Docker's job modes has failed or does not start.
-
-A `Job` is a manager's summary of that run:
-
-- `total`: its number of tasks, which is 0 for a global job without a suitable node.
-- `working`: a task is running, and is not just one more retry. `advanced_at` is when the run last made progress.
-- `failures`: the failures of the tasks that have neither completed nor are working; see `error` and `cause` for why.
-- `gave_up`: a task has not completed, and swarm does not start it again.
-
-`Facts` is what is known about the cluster. Its `outline` provides the inventory's file name for suggested commands.
-
-A `Problem` is shown to the user with its `message` and `fix`. Its `passing` says for how many seconds it may still end
-by itself; None means that it needs a person at once. `final` means that swarm will not end it, so `up` does not wait.
-"""
+"""Find out whether the present run of a service in one of Docker's job modes has failed or does not start."""
 
 from __future__ import annotations
 

@@ -1,16 +1,6 @@
 """Report nodes that fail to collect the logs of services, or to send them to the log destination.
 
-The results are notes for `bootstrap status` and for alerts: `Note(code, hostname or None, message, fix)`. Unlike a
-problem, a note leaves the cluster healthy, so that a log destination that is down blocks no `up` and no `roll`.
-
-Each node reports a `LogsState` about the process that sends its logs:
-
-    running        whether that process runs
-    error          why sending fails, and `failing_s` for how many seconds
-    waiting_bytes  the size of the lines that are not sent yet
-    lost           {"lines": number of lost lines, "ago_s": seconds since the last loss}, or None
-    loss_causes    keys of _LOSSES, for the last day
-    collect_error  why the files of some containers cannot be read, or ""
+These are only notes, so that a log destination that is down blocks no `up` and no `roll`.
 """
 
 from __future__ import annotations

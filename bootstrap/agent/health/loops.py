@@ -1,10 +1,6 @@
 """Find the loops of the nodes' agents that fail or hang.
 
-The agent on each node does its work in several loops, which `_DUTIES` lists, and reports the stalled ones to the
-managers. A loop is `failing`, `hung`, or `silent` if the node's reports have stopped. These problems block no command,
-since `up` may be what repairs them.
-
-`facts` has all that is known about the cluster. `facts.command(VERB, WORD...)` returns `bootstrap VERB FILE WORD...`.
+These problems block no command, since `up` may be what repairs them.
 """
 
 from __future__ import annotations

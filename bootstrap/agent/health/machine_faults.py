@@ -1,12 +1,4 @@
-"""Health checks for machines that the provider lists as off or faulty, and for zones whose machines it does not list.
-
-Each check reads `Facts`, all that is known about the cluster, and yields `Problem(code, node, message, fix, passing)`.
-`facts.instances` are the provider's machines. A machine's `fault` is a known reason why it does not work, with a
-message (`what`) and a `fix`. `facts.up` is the text of the usual repair command, `bootstrap up FILE`.
-
-`passing` says whether a problem may end without a person: `Passing(seconds)` within that time, DURING_RUN only while a
-command such as `up` runs, and None not at all.
-"""
+"""Health rules for machines that the provider lists as off or faulty, and for zones that it does not list."""
 
 from __future__ import annotations
 

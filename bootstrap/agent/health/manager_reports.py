@@ -1,12 +1,4 @@
-"""Find the managers that have a full disk or bad health, for the problems in the cluster's status.
-
-`facts` is what is known about the cluster: the swarm's `nodes`, and the provider's machines in `instances`. A node's
-`instance` is the ID of its machine, and a machine's `fault` is a known reason why it does not work.
-
-`facts.agent` is the answer of the one manager that has reported the swarm's state, or None if no manager has answered.
-Its `health` has the last heartbeat of each manager by instance, with `disk_free` and `disk_total` in bytes, and with
-`ailing`: why that manager is unhealthy, "" if it is healthy, or None if that is unknown.
-"""
+"""Find the managers whose beats show a full disk or bad health."""
 
 from __future__ import annotations
 

@@ -1,12 +1,6 @@
-"""Report nodes whose role, availability or labels differ from the inventory. The leader normally corrects these.
+"""Report nodes whose role, availability or labels differ from the inventory.
 
-`facts` has the inventory (`outline`), the swarm's `nodes`, their machines, and the cluster's stored document
-(`control`). That document has the settings of the last `up`, which the leader applies to the nodes. A node has a `hold`
-if a person or an upgrade has set its availability. `facts.up` and `facts.command(...)` are commands for the user.
-
-A problem's `Passing` says for how many seconds it may still end by itself; DURING_RUN means only while a command such
-as `up` runs. `facts.by_leader(action, seconds)` describes a repair that the leader should make within that time. It
-returns the end of the message (the `outlook`), the fix and the Passing.
+The leader normally corrects these, with the settings of the last `up`.
 """
 
 from __future__ import annotations
@@ -101,7 +95,7 @@ def availability(facts: Facts) -> Iterator[Problem]:
     """Yield a problem for each node with another availability than the inventory sets, unless a person has drained it."""
     for node in facts.nodes:
         pool = facts.outline.pool(node["pool"] or "")
-        if pool is None or node["hold"] or not node["instance"]:
+        if pool is None or node["hold"] or not node["instance"]:  # `hold`: a person or an upgrade has set it
             continue
         wanted = _host_settings(facts, node).get("availability") or pool.availability
         if node["availability"] == wanted:

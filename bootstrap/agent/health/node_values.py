@@ -1,14 +1,7 @@
-"""Tell the health checks whether a present or future node can meet a service's placement constraints.
+"""Tell the health rules whether a present or future node can meet a service's placement constraints.
 
-A node's *values* are a dict by the keys that constraints use, such as {"node.role": "worker", "node.hostname": None}.
-None means that the value is not known. `holds` tests one constraint against such a dict.
-
-The *home* of a volume is the node or data disk that has its data, and a node label marks it. `list_housed` returns the
-volumes whose home is the node with a given ID and labels.
-
-`facts` is all that is known about the cluster. `facts.outline` is an extract of the inventory, and `facts.sizes` has
-the wanted number of machines by pool. `facts.control` is the cluster's stored document, or None; its `machines` are the
-hosts of the provider `ssh`.
+A node's values are a dict by the keys of constraints, such as {"node.role": "worker"}. None means that a value is
+unknown.
 """
 
 from __future__ import annotations

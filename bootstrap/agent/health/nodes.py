@@ -1,15 +1,4 @@
-"""Health checks for nodes that are not ready, have no machine, or keep failing.
-
-A machine is what the provider lists, and a node what the swarm lists. `facts` is a snapshot of both, and of
-`facts.control`, the cluster's shared JSON document (None if unknown; NO_CONTROL is an empty one). `facts.node_age` is
-the seconds since a node last changed. `facts.command(...)` and `facts.up` are the texts of commands for the user.
-
-The checks yield `Problem(code, hostname, message, fix, passing)`. The optional `Passing(seconds left, advice)` says
-that the problem may still end by itself; until then, the user gets the advice to wait instead of the fix.
-
-- `time_left(limit, *ages)` is `limit` minus the smallest known age, and `grace` makes a Passing of that.
-- DURING_RUN is the Passing of a problem that only ends while a command such as `up` runs.
-"""
+"""Health rules for nodes that are not ready, have no machine, or keep failing."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""The input of the health checks: the provider's machines, and what the managers have answered.
-
-The answer is a `SwarmView` if a manager with a quorum has responded, and a `Silence` otherwise.
-"""
+"""The input of the health rules: the provider's machines, and what the managers have answered."""
 
 from __future__ import annotations
 
@@ -176,7 +173,7 @@ class Silence:
 
 
 def known_managers(control: Control | None) -> set[str]:
-    """Return the node IDs of all managers in the control object (the cluster's shared record), except removed ones.
+    """Return the node IDs of all managers in the control object, except removed ones.
 
     These are the published `managers`, and those that have joined since: each has an entry in `seats`, which is marked
     as `lost` once the manager is no longer in the swarm.

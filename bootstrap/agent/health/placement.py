@@ -1,16 +1,7 @@
-"""Explain why tasks wait or fail while nodes are out of service. The health checks of services use this.
+"""Find the absent node or machine that explains why tasks wait or fail.
 
-If tasks wait for a node or machine, the user must be told how to restore it. Advice to change the service would be
-wrong, and could start a database on an empty volume. So the functions here look for an `Absence`: the Problem of that
-node or machine, whose `fix` the caller repeats.
-
-`facts` is everything that the checks know about the cluster; `@once` caches a result in it. `rules` are a service's
-placement constraints, and `unplaced` describes its tasks for which swarm finds no node. The *home* of a volume is the
-node or data disk that has its data. A constraint pins the volume's services there.
-
-A `Passing` says for how many more seconds (`left`) a problem may end by itself. DURING_RUN means that it only does so
-while a command such as `up` runs. `time_left(limit, *ages)` is `limit` minus the smallest known age, and `grace`
-returns that time as a Passing.
+The user must then be told how to restore it. Advice to change the service would be wrong, and could start a database on
+an empty volume.
 """
 
 from __future__ import annotations
@@ -45,6 +36,7 @@ from .host_names import find_unmatchable
 from .node_values import describe_new, describe_node, has_empty_pool, may_meet
 from .schedules import without_stop
 
+# The problem of a node or machine for which tasks wait. The caller repeats its `fix`.
 Absence = Problem  # its `message` completes "the tasks wait for ...", for example with "node web-1"
 _Rules = tuple[str, ...]  # placement constraints
 CHANGE_SERVICE = (
@@ -228,7 +220,7 @@ def _takes_tasks(facts: Facts, node: NodeStatus) -> bool:
     pool = facts.outline.pool(node["pool"] or "")
     if not node["instance"] or pool is None:
         return False
-    # The control object, the cluster's shared state, can have an availability for a single machine.
+    # The control object can have an availability for a single machine.
     host = (facts.control or NO_CONTROL)["machines"].get(node["instance"], {})
     availability = host.get("availability") or pool.availability
     return availability == "active"

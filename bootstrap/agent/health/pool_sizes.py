@@ -1,19 +1,4 @@
-"""Report pools with too few or too many nodes, and managers that are unevenly spread across the zones.
-
-A pool is a named set of nodes, whose machines a cloud's *group* (such as an Auto Scaling group) starts and terminates.
-These health rules read `Facts`:
-
-- `sizes` has the wanted number of nodes by pool, `nodes` the swarm's nodes, and `instances` the provider's machines.
-  A node's `instance` is the ID of its machine, and is empty if the node has no machine.
-- `outline` is the inventory's part that the rules need, and `control` the cluster's stored state.
-- `upkeep` is false while the leader's automatic repairs are paused, which normally take up to UPKEEP_TIME.
-- `lacking()` returns the cloud's reason why machines are missing, by pool.
-- `up` and `command(...)` are command lines to suggest to the user.
-
-A problem with a `Passing` may still end by itself, so for that many seconds the user is advised to wait. The Passing
-DURING_RUN lasts only while a command such as `up` runs. `time_left(limit, *ages)` is `limit` minus the smallest known
-age, and `grace` makes a Passing of that.
-"""
+"""Report pools with too few or too many nodes, and managers that are unevenly spread across the zones."""
 
 from __future__ import annotations
 

@@ -1,16 +1,6 @@
 """Report a lost quorum, with the way to restore it.
 
-There are two cases. `lost_quorum` applies while a manager still responds. `explain_silence` applies if none responds
-with a quorum: `facts.view` is then a `Silence`, with the hostnames of the managers that are in no swarm (`outside`), or
-whose engine is `down`, `locked` or `broken`.
-
-`facts.document` is the status so far; its `quorum` has the number of `managers`, and how many are `needed`. A machine's
-`fault` is a known reason why it does not work, with a `fix`.
-`facts.command(...)` and `facts.up` are `bootstrap` command lines to suggest to the user.
-
-A `Passing` says for how many seconds a problem may still end by itself; DURING_RUN means only while a command such as
-`up` runs. `grace(limit, *ages)` is a Passing that ends `limit` seconds after the most recent of some events, each given
-by its age in seconds, or None if it is unknown. `longest` returns the Passing with the most time left.
+`lost_quorum` applies while a manager still responds, and `explain_silence` if none responds with a quorum.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Make notes about the services whose replicas the leader scales by their use of CPUs.
-
-A service's `autoscale` has its `min` and `max` replicas, and the target `cpu` in percent of a task's reservation.
-TOLERANCE is the share by which the use may differ from that target. A Note has a code, a node or None, a message and a
-fix.
-"""
+"""Make notes about the services whose replicas the leader scales by their use of CPUs."""
 
 from __future__ import annotations
 

@@ -1,14 +1,4 @@
-"""Read restic's list of snapshots, and decide which are good and which have expired.
-
-An *item* is an entry of `backup.data`: a volume or a database. A *run* is one attempt to back it up. A snapshot has one
-of these states:
-
-- good: none of the following applies.
-- small: it is empty, or much smaller than the last good one.
-- suspect: it was made after an incomplete restore.
-- saved: it was made before a restore.
-- incomplete: its run has also written a *mark*, which is a second snapshot with the tag MARK.
-"""
+"""Read restic's list of snapshots, and decide which are good and which have expired."""
 
 from __future__ import annotations
 

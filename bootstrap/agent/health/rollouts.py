@@ -1,15 +1,4 @@
-"""Detect a stuck rollout: an update or a rollback in which swarm replaces the tasks of a service.
-
-These are health checks, which only read `facts`: what is known about the cluster. In a `Rollout`, `old` counts the
-tasks of other versions, `starting` has the states of new tasks that do not run yet, and `per_node` is how many tasks
-fit on a node, or None without a limit. A service's `unplaced` describes the tasks for which swarm finds no node, and is
-otherwise None. If they wait for a node that is out of service, `placement.find_awaited` returns that node's problem,
-else None.
-
-A `Passing` is a grace period: for `left` more seconds, the fault may end by itself. DURING_RUN has no time left, and
-excuses a fault only while a command such as `up` is running. A `final` problem is one that swarm will not resolve, so
-`up` does not wait for it to end.
-"""
+"""Detect a stuck rollout: an update or a rollback in which swarm replaces the tasks of a service."""
 
 from __future__ import annotations
 

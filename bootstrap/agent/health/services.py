@@ -1,18 +1,4 @@
-"""Judge a service by the summary of its tasks. `up`, `status`, the dashboard and the alerts all use `judge_service`.
-
-These parts of a `ServiceSummary` are None unless they apply:
-
-    late     it lacks tasks; `late["ended"]` is set if all of those have ended without an error
-    rollout  swarm is replacing its tasks
-    series   its tasks have failed recently; `describe_series` returns a problem if they are likely to fail again
-    job      it is in a job mode
-
-A `Problem` makes the cluster unhealthy, and a `Note` does not. A `final` problem is one that swarm does not end, so
-`up` does not wait for its end. `passing=DURING_RUN` excuses a problem while a command such as `up` runs.
-
-`facts` has all that is known about the cluster: `facts.outline.stacks` are the names of the inventory's stacks, and
-`facts.stacks` a manager's reports about the deployed ones.
-"""
+"""Judge a service by the summary of its tasks. `up`, `status`, the dashboard and the alerts use `judge_service`."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ class SnapshotState(NamedTuple):
     since: float  # the Unix time since which the disk exists and has this interval
     last: float | None  # the Unix time of its last complete snapshot
     failure: str = ""  # a sentence, if its schedule has stopped or its last snapshot has failed
-    delay: str = ""  # why the next one is not complete
+    delay: str = ""  # why the next one is not complete; shown only once it is overdue
     fix: str = ""
 
 

@@ -1,20 +1,4 @@
-"""Turn a manager's report about the stacks and networks into problems and notes for `bootstrap status`.
-
-A problem makes the cluster unhealthy, while a note is only information. The arguments of both are a code, a node's name
-or None, a message, a fix, and optionally a `Passing`. That says for how many seconds the problem may still end by
-itself; until then, the user is told to wait. A `final` problem is one that swarm does not end.
-
-`Facts` is all that is known about the cluster. `facts.view` is a `SwarmView` only if a manager with a quorum has
-answered. `facts.command(...)` and `facts.up` return command lines for the user, and `facts.wait` the advice to wait.
-
-A service is *late* if it has too few running tasks or a paused update; a stack's report lists these as `waiting`. A
-`LateService` has the numbers of its `running`, `desired` and `completed` tasks, the last `error`, and the `cause` of
-that error if one is known. These keys say why it is late:
-
-- `ended`: its tasks have ended without an error. With `keeps_ending`, they do so again and again.
-- `unplaced`: swarm finds no node for its tasks. `rejected`: a node has refused a task, as for a missing image.
-- `gave_up`: swarm does not start a failed task again. `paused`: swarm has paused its update.
-"""
+"""Turn a manager's report about the stacks and networks into problems and notes."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""Describe the nodes, pools and quorum as the status does, and find the problems that every cluster can have.
-
-An instance is a machine as the provider lists it. `view` is a manager's answer, or a Silence if none responds with a
-quorum. The control object is the stored document that identifies the swarm. A pool's reserve is its stopped, prepared
-machines.
-"""
+"""Describe the nodes, pools and quorum as the status does, and find the problems that every cluster can have."""
 
 from __future__ import annotations
 

@@ -1,17 +1,4 @@
-"""Report a swarm that does not exist, is not complete yet, or publishes an outdated join token.
-
-`bootstrap status` and the alerts call these rules with `facts`, which is all that is known about the cluster:
-
-- `control` is the *control object*, the stored document that identifies the swarm, or None. PHASES lists its phases.
-- `instances` are the machines. A machine's `step` is one of STEPS, or "" if it is unknown.
-- `view` is a `SwarmView` if a manager with a quorum has responded, and `document` is the output of `status` so far.
-- `outline` is a summary of the inventory. Its `by_hosts` is true for the provider ssh.
-- `command(VERB, ...)` returns the text `bootstrap VERB FILE ...` for a problem's fix. `up` is that text for `up`, or
-  for `down` once a `down` has started.
-
-A problem's `passing` says for how many seconds it may still end by itself, and what to advise until then. DURING_RUN
-means only while a command such as `up` runs. `time_left(limit, *ages)` is `limit` minus the smallest known age.
-"""
+"""Report a swarm that does not exist, is not complete yet, or publishes an outdated join token."""
 
 from __future__ import annotations
 

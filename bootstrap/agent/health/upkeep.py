@@ -1,18 +1,4 @@
-"""Yield the notes of `bootstrap status` about the leader's automatic work: token rotation, backups, repairs and scaling.
-
-A `Note(code, node or None, message, fix)` is a remark that leaves the cluster healthy. A fifth argument says that the
-cause may end by itself: within some seconds, or through a command that is running now (DURING_RUN).
-A pool *follows its tasks* if the leader changes its size so that they fit.
-
-`facts` is all that is known about the cluster. `facts.outline` has the inventory's settings, `facts.age` returns the
-seconds since a time stamp (or None), and `facts.command` and `facts.up` are command lines to suggest to the user.
-
-The leader records its work in `facts.control`, the JSON document that the cluster shares. NO_CONTROL is an empty one.
-
-- `backup_run` is the scheduled backup that is due. `at` is when a manager was chosen for it; `why` says why none was.
-- `scaled` has the last change of each pool's size: its time `at`, the sizes `from` and `size`, and `why` or `failure`.
-- `stuck` has, by service, the reason why no pool can run its tasks.
-"""
+"""Yield the notes about the leader's upkeep: the rotation of tokens, backups, repairs and scaling."""
 
 from __future__ import annotations
 
@@ -91,7 +77,8 @@ def repairs(facts: Facts) -> Iterator[Note]:
 def scaling(facts: Facts) -> Iterator[Note]:
     """Yield notes about pools that follow their tasks: recent or failed size changes, and services that fit in none.
 
-    A pool also gets a note if the inventory asks for this scaling, but the cluster's settings lack it.
+    Such a pool is resized by the leader, so that its tasks fit. A pool also gets a note if the inventory asks for this
+    scaling, but the cluster's settings lack it.
     """
     control = facts.control or NO_CONTROL
     events = f"`{facts.command('events')}` lists all changes"
