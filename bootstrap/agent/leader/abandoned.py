@@ -1,9 +1,4 @@
-"""Return the nodes to service that an interrupted command has left paused.
-
-A process that empties a node pauses it, and keeps writing a new time into its label EMPTYING (`node.emptying`). So a node
-is *abandoned* if that label has not changed for LABEL_TTL, and no transition (an update that reschedules tasks) excludes
-the node any more. A node is *leaving* if the cloud is terminating its machine; it stays paused.
-"""
+"""Return the nodes to service that an interrupted command has left paused."""
 
 from __future__ import annotations
 
@@ -25,7 +20,11 @@ class _Label(NamedTuple):
 
 
 class AbandonedNodes:
-    """Remembers since when each paused node has had the same label."""
+    """Remembers since when each paused node has had the same label.
+
+    A process that empties a node keeps renewing its label EMPTYING. So a node is abandoned if that label has not
+    changed for LABEL_TTL, and no transition excludes the node any more. A leaving node stays paused.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,10 +1,6 @@
-"""Choose the nodes that the leader can remove together when it shrinks a pool (shrinking.py).
+"""Choose the nodes that the leader can remove together when it shrinks a pool.
 
-Before a node is drained, rolling updates of its services replace its tasks with tasks on other nodes. The drain then
-stops all remaining tasks at once, so the updates should have ended by then.
-
-A `Layout` is a snapshot of the swarm: `services[key]` is the service with the ID `key`, and `counts[key][node]` is the
-number of its running tasks on the node with that ID. The Engine API gives durations in nanoseconds.
+A drain stops all remaining tasks at once, so their rescheduling should have ended by then.
 """
 
 from __future__ import annotations

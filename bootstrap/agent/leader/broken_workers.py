@@ -1,8 +1,4 @@
-"""Follow the workers whose machine runs, but is no working node: since when, and whether it has data.
-
-The times are only in memory, so a new leader gives each machine its full time again. What is known about data cannot be
-found out later, so `control["broken"]` keeps it for the next leader. What neither knows counts as data.
-"""
+"""Follow the workers whose machine runs, but is no working node: since when, and whether it has data."""
 
 from __future__ import annotations
 
@@ -47,7 +43,11 @@ class Worker:
 
 
 class BrokenWorkers:
-    """The machines of the pools, as of the last `update`."""
+    """The machines of the pools, as of the last `update`.
+
+    The times are only in memory, so a new leader gives each machine its full time again. What is known about data
+    cannot be found out later, so `control["broken"]` keeps it for the next leader. What neither knows counts as data.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,17 +1,6 @@
-"""Decide which machines would let waiting tasks run. Pure functions.
+"""Decide which machines would let waiting tasks run, by simulating their placement. Pure functions.
 
-Waiting tasks are placed in a simulation, first fit decreasing: the services with the largest reservations first, each
-task on the first node with room. Swarm itself spreads tasks, so several services together can need one machine more
-than calculated here; the next round then adds it. Placement preferences never keep a task from running, so they are
-not considered.
-
-A `Need` is what one task asks for, a `Room` the free capacity of a node, and the `State` has both for the whole swarm: see
-workload.py. `everywhere` are the needs of global services, which each new machine has to run too.
-
-`room.fits(need, n)` returns how many of n tasks fit, and `room.take(need, n)` places them. `room.suits(need)` only
-checks constraints, platforms and plugins. `state.waiting` counts the tasks without a node by their Need, and
-`state.blocked` has the reasons of services that no new machine would help. scaling.py calls `grow` once in each round
-of the leader.
+Placement preferences never keep a task from running, so they are not considered.
 """
 
 from __future__ import annotations
@@ -77,6 +66,8 @@ def grow(state: State, pools: Sequence[Pool]) -> Growth:
     Tasks are first placed on the present nodes and on the machines that are expected to join. For the rest, the
     suitable pool with the smallest machines grows, and starved pools come last. A pool only grows once the machines
     that it has requested in vain are full too. Last, each pool grows until its placeholders fit as well.
+    The tasks with the largest reservations come first, each on the first node with room. Swarm itself spreads tasks, so
+    several services together can need one machine more than calculated here; the next round then adds it.
     """
     pools = _assume_sizes(state, pools)
     ordered = sorted(pools, key=lambda pool: (pool.starved, _machine_size_key(pool)))

@@ -1,9 +1,4 @@
-"""Wait for the engine's events about nodes and services, so that the leader reacts to them without polling faster.
-
-A *tick* is one round of the loop in which the agent on the swarm's leader maintains the cluster. That loop calls
-`begin_tick` before it reads the nodes, and `wait` for the pause between two ticks. `clock.now()` is monotonic, and
-`clock.wall()` is the Unix time, which the engine's events use.
-"""
+"""Wait for the engine's events about nodes and services, so that the leader reacts without polling faster."""
 
 from __future__ import annotations
 

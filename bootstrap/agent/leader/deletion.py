@@ -1,14 +1,6 @@
 """Demote managers and delete nodes from the swarm. The callers have moved the tasks away and chosen the moment.
 
-A removal has up to three steps:
-
-1. A node that is a raft `member` is demoted. That needs the *lease*, a cluster-wide lock on changing a manager.
-2. The node is deleted from the swarm.
-3. The removal is *published*: the node's ID is added to `removed` in the control object, the cluster's shared JSON
-   document. For a manager, this also frees its *seat* there, so that another machine may join as a manager.
-
-`own_id` is the node ID of the manager on which this runs. `context.record` writes to the audit trail, `rules.swap`
-changes the control object by compare-and-swap, and `reach` marks a point at which tests interrupt the agent.
+A demotion needs the lease. Publishing a manager's removal also frees its seat.
 """
 
 from __future__ import annotations
@@ -47,6 +39,7 @@ def demote_and_remove(
     `gate` is asked immediately before the demotion, and Refused is raised if it returns a reason. If `node` is this
     manager, it only demotes itself, since it then no longer sees the other nodes; the next leader removes it. `force`
     is that of `docker node rm`, and `duty` names the removal in the audit trail.
+    `own_id` is the node ID of the manager on which this runs.
     """
     if not node.member:
         delete_nodes(context, [node], own_id, force=force, duty=duty)

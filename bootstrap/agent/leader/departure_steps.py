@@ -1,15 +1,7 @@
-"""The steps with which the swarm's leader empties a machine before the cloud terminates it.
+"""The steps with which the leader empties a machine while its group waits to terminate it.
 
-A machine's *group* (an Auto Scaling or managed instance group) names itself in `machine.taken_by` when it wants to
-terminate the machine, and then waits. Over several rounds of the leader's loop, departures.py calls:
-
-1. `track` to find these machines, and `keep` repeatedly, so that the group keeps waiting.
-2. `begin`, which writes a deadline into a node label, where the next leader finds it too. The node is now *leaving*.
-3. `drain` until the node is drained, and `check_empty` until its tasks have ended.
-4. `delay_release` just before it removes the node, and then `release`, which lets the group terminate the machine.
-
-A spot machine is *reclaimed* without such a wait, and sets its own deadline. `control` is the cluster's shared
-document, which has the drain timeout of each pool.
+departures.py calls them over several rounds: `track`, `keep`, `begin`, `drain`, `check_empty`, `delay_release` and
+`release`.
 """
 
 from __future__ import annotations
@@ -79,7 +71,10 @@ class DepartureSteps:
             times.requested = now
 
     def begin(self, control: Control, node: Node, machine: Machine, drain: Callable[[Node], None]) -> None:
-        """Give a node that is not leaving yet its deadline, and call `drain` with the updated node."""
+        """Give a node that is not leaving yet its deadline, and call `drain` with the updated node.
+
+        The deadline is a label, where the next leader finds it too. A spot machine sets its own.
+        """
         if node.leaving or node.state == "down":
             return
         clock = self._context.clock

@@ -1,20 +1,6 @@
-"""Machines that the cloud is about to terminate: the leader empties, drains and removes their nodes first.
+"""Empty, drain and remove the nodes of machines that the cloud is about to terminate.
 
-A cloud's group (such as an Auto Scaling group) that wants to terminate a machine waits for the leader's permission. The
-machine then has the group's name in `taken_by`. In each *round* of the leader's loop, rounds.py calls
-`Departures.actions`, which chooses the next steps for each such machine. departure_steps.py implements them:
-
-    keep         ask the group to keep waiting
-    begin        label the node with a deadline; from then on `node.leaving` is true
-    drain        reschedule the node's tasks for as long as the deadline allows, then drain it
-    check_empty  return whether the node may be removed: it is down, has no tasks, or its time is over
-    release      let the group terminate the machine, once it has no node any more
-
-Before a node that is down is removed, `delay_release` gives its tasks time to stop. No group waits for a spot machine
-that the cloud takes back: its node is `reclaimed`, see member/departure.py.
-
-`node.member` is true for a manager in the raft group. `machines` has the provider's machines by instance ID, `control`
-is the cluster's shared state, and `own_id` is the leader's own node ID.
+A group waits for the leader's permission. No group waits for a reclaimed spot machine: see member/departure.py.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Correct this manager's description in the swarm, if it is that of another node.
-
-A manager that becomes the leader while it forwards a worker's session takes that session for its own. The swarm then shows
-the worker's hostname and engine labels for the manager, until the manager's engine opens a new session.
-"""
+"""Correct this manager's description in the swarm, if it is that of another node."""
 
 from __future__ import annotations
 
@@ -16,7 +12,11 @@ _RESEND_INTERVAL = 300.0  # seconds between two attempts to correct it; the engi
 
 
 class Description:
-    """Watches this manager's own entry in the swarm."""
+    """Watches this manager's own entry in the swarm.
+
+    A manager that becomes the leader while it forwards a worker's session takes that session for its own. The swarm
+    then shows the worker's hostname and engine labels for the manager, until its engine opens a new session.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,8 +1,4 @@
-"""Attach data disks to the machines that wait for them. The swarm's leader calls `DiskAttachments.run` periodically.
-
-A data disk is a cloud disk that outlives its machine. `control` is the cluster's shared JSON document. Its key
-`unattached` is {instance ID: the cloud's error code}, from which `bootstrap status` reports the refused attachments.
-"""
+"""Attach data disks to the machines that wait for them, and record the cloud's refusals for `status`."""
 
 from __future__ import annotations
 
@@ -51,5 +47,4 @@ class DiskAttachments:
             if instance in published or now - self._refused_since[instance] >= _ATTACH_GRACE:
                 lasting[instance] = code
         if machines is not None and lasting != published:
-            # `swap` applies the function to the stored document, and retries if another writer was faster.
             rules.swap(self._context.store, lambda stored: {**stored, "unattached": lasting}, own_id)

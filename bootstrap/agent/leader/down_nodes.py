@@ -1,9 +1,4 @@
-"""Remember which nodes are down, to tell a machine that reboots from one that will not return.
-
-The leader's autoscaling (scaling.py) calls `update` at each pass of its loop, and then `count` for each pool that it
-resizes. If most machines of a pool fail, for example because of their image, more machines would not help. Machines
-that had worked before they went down (`hung`) are no sign of that, so they are also counted separately.
-"""
+"""Remember which nodes are down, so that scaling can tell a machine that reboots from one that will not return."""
 
 from __future__ import annotations
 
@@ -21,7 +16,11 @@ _PROVING_TIME = 300.0  # seconds for which a node that joins during an outage mu
 
 
 class NodeCounts(NamedTuple):
-    """The numbers of a pool's machines that have a node."""
+    """The numbers of a pool's machines that have a node.
+
+    If most machines of a pool fail, for example because of their image, more machines would not help. Machines that had
+    worked before they went down (`hung`) are no sign of that, so they are also counted separately.
+    """
 
     ready: int  # their node is "ready", or "unknown" as after an election
     down: int  # their node has been down for at least REBOOT_TIMEOUT

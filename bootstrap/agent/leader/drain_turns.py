@@ -1,12 +1,4 @@
-"""Drain nodes that leave together one at a time, so that a service does not lose all its tasks at once.
-
-Before the leader drains a node, it tries to reschedule the node's tasks. The drain stops the tasks that remain. So
-placement.py first calls `DrainTurns.take`, which makes the node wait while one of its services is still recovering from
-the drain of another node. placement.py ends that wait when the node's time is up.
-
-A node is `leaving` if the cloud is terminating its machine, and `reclaimed` if that is a spot machine, for which the
-cloud does not wait. A `Snapshot` is the leader's present view of the swarm's services and tasks.
-"""
+"""Drain nodes that leave together one at a time, so that a service does not lose all its tasks at once."""
 
 from __future__ import annotations
 
@@ -18,7 +10,11 @@ from .snapshot import Snapshot
 
 
 class DrainTurns:
-    """Remembers for each service the last leaving node whose drain has stopped some of its tasks."""
+    """Remembers for each service the last leaving node whose drain has stopped some of its tasks.
+
+    A node waits while one of its services is still recovering from another drain. placement.py ends that wait when the
+    node's time is up.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,17 +1,4 @@
-"""Drain a node on behalf of the command line, and wait until its tasks have ended. This runs on a manager.
-
-`if_silent` says what to do if the node is down, or does not report its containers:
-
-- ESTIMATE: if the node sends no reports, wait until the grace periods of its possible containers have passed.
-- RETURN: do not wait for that, because the command line will stop the containers on the machine itself.
-
-The answer (`Emptied`) is {} if all went well. Otherwise it has some of these keys:
-
-- `interrupted`: by service, why its tasks could not be rescheduled.
-- `drained`: False if the node was removed before it could be drained.
-- `unconfirmed`: True if no report has shown that its containers have ended.
-- `down`: True if swarm cannot reach the node, or has removed it. The constant DOWN sets this and `unconfirmed`.
-"""
+"""Drain a node on behalf of the command line, and wait until its tasks have ended. This runs on a manager."""
 
 from __future__ import annotations
 
@@ -34,6 +21,7 @@ def drain(context: Context, node_id: str, timeout: float, hold: bool = False, if
 
     The answer names the services that were interrupted, and says if the end of the tasks is unconfirmed. Raises AgentError
     after `timeout` seconds.
+    `if_silent` says what to do if the node is down, or does not report its containers: ESTIMATE or RETURN.
     """
     deadline = context.clock.now() + timeout
     # This pauses the node and reschedules its tasks. The text is the reason in the audit trail.

@@ -1,20 +1,6 @@
-"""Decide what the agent on the swarm's leader has to do. These functions only compute; the callers act on the results.
+"""Decide what the leader has to do. These functions only compute; the callers act on the results.
 
-An *instance* is the provider's ID of a machine. The common parameters are:
-
-- `nodes`: the swarm's nodes. `node.member` is true for a member of the managers' raft group. A node with LABEL_HOLD is
-  *held*: an operator has set its availability, and the node that replaces it (its *successor*) inherits that. A node
-  without LABEL_POOL is new: the leader has not labelled it yet.
-- `machines`: the provider's machines by instance, or None if the provider gave no answer.
-- `swarm`: the engine's description of the swarm.
-- `control`: the control object, the JSON document that all machines read. To *publish* is to write something there.
-
-These keys of the control object matter most here. Each is a dict by instance.
-
-- `seats`: a *seat* is a machine's permission to join as a manager. Its `node_id` is None until the machine has joined.
-- `held`: the `availability` that an operator had set on a node that leaves, and the `place` by which its successor is
-  recognized: a hostname, a pool, or "" if the same machine joins again.
-- `labelled`: the `labels` that people had set on a removed node, and its `node_id`. They are restored if it rejoins.
+`machines` is None if the provider gave no answer. A node with LABEL_HOLD is held: see labels.py.
 """
 
 from __future__ import annotations

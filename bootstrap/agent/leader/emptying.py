@@ -1,19 +1,6 @@
 """Reschedule the tasks of a node before it is drained or its engine restarts.
 
-A drain stops all tasks at once. So each service first gets a *transition*: a temporary update whose constraints exclude
-the node. `Emptying.step` is called repeatedly, either by the leader's loop or by `empty` for a user's command:
-
-1. The first call pauses the node. A paused node gets no new tasks, and swarm does not enforce constraints on it. On an
-   active node, any change of the node would stop all tasks that a transition has excluded.
-2. Later calls begin a transition for each service that is ready for one, and record the outcomes (`ServiceMoves`).
-3. A call returns True when no more can be done, or when the rest of the time is needed for the caller's drain.
-
-The node's label EMPTYING records its availability before the pause. The leader restores that availability if the label
-is not renewed, unless the node is `leaving`, which means that the cloud is terminating its machine.
-
-`Times` divides the timeout. Until `keep_until`, tasks that fit nowhere else may wait for the node's *successor*, the
-machine that replaces it. Until `wait_until`, a service may wait for an update or a starting task. No transition begins
-after `transitions_end`. A `key` is the ID of a service. `reach` names a point at which tests interrupt the agent.
+A drain stops all tasks at once. So the node is first paused, and each service gets a transition that excludes it.
 """
 
 from __future__ import annotations
@@ -80,6 +67,9 @@ class Emptying:
         `moving` has all transitions of the swarm that have not ended, by service ID. `snapshot` caches the swarm's
         state for this step. `has_successor` means that a replacement for the node is expected, but has not joined yet.
         Meanwhile, the tasks that have no room elsewhere stay on the node.
+        The first call only pauses the node. A paused node gets no new tasks, and swarm does not enforce constraints on
+        it. On an active node, any change of the node would stop all tasks that a transition has excluded.
+        The result is also True once the rest of the time is needed for the caller's drain.
         """
         engine = self._context.engine
         services = self.services

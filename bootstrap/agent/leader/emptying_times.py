@@ -1,13 +1,8 @@
-"""Divide the time that the leader has to move all tasks off a node into three phases.
+"""Divide the time for emptying a node into three phases.
 
-1. Tasks without room elsewhere may wait for the node's *successor*, the machine that replaces it.
-2. The remaining tasks are rescheduled by *transitions*: temporary updates of their services, which keep them running.
+1. Tasks without room elsewhere may wait for the node's successor.
+2. Transitions reschedule the remaining tasks.
 3. A drain stops the tasks that are left.
-
-For example, with a timeout of 600 s and tasks that stop quickly, the waiting ends 180 s before the deadline, and the
-drain begins 60 s before it.
-
-A node is `leaving` if the cloud is terminating its machine, and `reclaimed` if that is a spot machine.
 """
 
 from __future__ import annotations
@@ -42,6 +37,8 @@ def plan_schedule(timeout: float, longest_stop: float, node: Node) -> Schedule:
 
     `longest_stop` is the longest time that one of the node's tasks can need to stop. The drain gets that time, but only
     up to a share of the whole, so that one long grace period does not cancel the transitions of other services.
+    For example, with a timeout of 600 s and tasks that stop quickly, the waiting ends 180 s before the deadline, and
+    the drain begins 60 s before it.
     """
     max_drain_share = 3 / 4 if node.leaving else 1 / 2
     # A spot worker stops its tasks by itself in the end, and many programs exit without saving at a second signal. So

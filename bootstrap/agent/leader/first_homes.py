@@ -1,8 +1,6 @@
-"""Gives an image volume its home as soon as a node reports that its service has written files to it.
+"""Give an image volume its home as soon as a node reports that its service has written files to it.
 
-Until then the service has no pin, so that one without data can start on any node. homes.py pins it afterwards. If a task
-crashes after its first write, swarm assigns the next one to any node, but starts it only after the restart delay. The
-pin then replaces it with one on the node that has the files.
+Until then the service has no pin, so that one without data can start on any node.
 """
 
 from __future__ import annotations
@@ -30,7 +28,11 @@ def list_reported() -> Written:
 
 
 def add_first_homes(context: Context, control: Control, all_nodes: list[Node], written: Written) -> Control:
-    """Store the homes of the newly written image volumes, and return the control object that has them."""
+    """Store the homes of the newly written image volumes, and return the control object that has them.
+
+    homes.py then pins their services. If a task crashes after its first write, swarm assigns the next one to any node,
+    but starts it only after the restart delay. The pin then replaces it with one on the node that has the files.
+    """
     machines = {node.id: node for node in all_nodes if LABEL_INSTANCE in node.labels}
     added: dict[str, Home] = {}
     for volume, name in sorted({entry for volumes in written.values() for entry in volumes.items()}):

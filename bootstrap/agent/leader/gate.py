@@ -1,11 +1,7 @@
-"""The only place where the leader lets the cloud delete a machine. Each call first asks the guard about raft's members.
+"""The only place where the leader lets the cloud delete a machine.
 
-A person can promote any worker at any time, so the members are read immediately before the call, whatever the machine's
-pool. A promotion can still follow that read. After `terminate`, the group waits for `release`, and departures.py demotes
-the node meanwhile. `release` follows the removal of the node, which the leader only begins once the node has left raft.
-`replace` is only for machines whose node is down or missing, and so cannot enter raft.
-
-`control` is the cluster's shared document, and `machines` has the provider's machines by instance.
+A person can promote any worker at any time, so each call first asks the guard about raft's present members, whatever
+the machine's pool.
 """
 
 from __future__ import annotations
@@ -22,19 +18,28 @@ from bootstrap.agent.swarm.nodes import Node
 
 
 def terminate(context: Context, control: Control, machines: Mapping[str, Machine], machine: Machine) -> None:
-    """Ask the machine's group to terminate it. Raises Refused if the guard forbids that."""
+    """Ask the machine's group to terminate it. Raises Refused if the guard forbids that.
+
+    A promotion can still follow the check. But the group waits for `release`, and departures.py demotes the node.
+    """
     _require_no_voter(context, control, machines, machine)
     context.metadata.terminate(machine)
 
 
 def replace(context: Context, control: Control, machines: Mapping[str, Machine], machine: Machine) -> None:
-    """Ask the machine's group to replace it. Raises Refused if the guard forbids that."""
+    """Ask the machine's group to replace it. Raises Refused if the guard forbids that.
+
+    This is only for machines whose node is down or missing, and so cannot enter raft after the check.
+    """
     _require_no_voter(context, control, machines, machine)
     context.metadata.replace(machine)
 
 
 def release(context: Context, control: Control, machines: Mapping[str, Machine], machine: Machine) -> None:
-    """End the wait of the group that terminates the machine. Raises Refused if the guard forbids that."""
+    """End the wait of the group that terminates the machine. Raises Refused if the guard forbids that.
+
+    This follows the removal of the node, which the leader only begins once the node has left raft.
+    """
     if machine.state != "terminated":
         _require_no_voter(context, control, machines, machine)
     context.metadata.release(machine)

@@ -1,7 +1,6 @@
-"""The room that a pool with `autoscale.spare` keeps free, as *placeholders*: tasks that exist only in the simulation.
+"""The room that a pool with `autoscale.spare` keeps free, as placeholders: tasks that exist only in simulations.
 
-Swarm spreads tasks over all nodes, so free room is scattered, and counts only where a task fits. One machine's worth of
-placeholders is what fills a new machine with the pool's own tasks, the largest first.
+Swarm spreads tasks over all nodes, so free room is scattered, and counts only where a task fits.
 """
 
 from __future__ import annotations
@@ -24,6 +23,7 @@ def list_placeholders(state: State, pool: Pool, spare: str, replicated: Mapping[
     `replicated` has, by ID, what a new task would need of each service that a peak can enlarge. The present tasks can
     differ: a rescheduled one keeps the constraint that has excluded its former node. If none of these services has
     reservations and a task in the pool, each placeholder stands for one node.
+    One machine's worth of placeholders is what fills a new machine with the pool's own tasks, the largest first.
     """
     nodes = [node for node, room in state.rooms.items() if room.pool == pool.name]
     counts: Counter[str] = Counter()  # of tasks, by service

@@ -1,20 +1,4 @@
-"""Keeps services on the nodes that have their volumes: labels these nodes, and pins the services to the labels.
-
-The *home* of a volume is the machine or data disk that has its files. Its node gets a label for the volume, and a *pin*
-is the placement constraint with which a service requires this label. The leader calls `maintain` in each iteration of
-its loop, and commands call `apply_homes`.
-
-The control object, the cluster's shared JSON document, stores `homes` as {volume: {"id": ..., "node": ...}}. `id` is
-the ID of the machine or disk. For a machine, `node` is the swarm node ID that it had when it was known to have the
-data. A machine that joins the swarm again gets a new node ID, and must then prove that it still has the data.
-
-Nodes and services are read before the control object, and written with the version that was read. So a slow process
-cannot undo the work of a process that knows newer homes.
-
-`list_housed` returns the volumes whose home is a given node, `list_labelled` the volumes in a node's labels, and
-`list_pinned` the volumes in a service's constraints. Each node regularly reports its containers and volumes to the
-managers; INBOX has the last report by node ID. `rules.swap` applies a function to the stored control object.
-"""
+"""Keep services on the nodes that have their volumes: label these nodes, and pin the services to the labels."""
 
 from __future__ import annotations
 
@@ -80,6 +64,8 @@ def align(context: Context) -> list[str]:
     """Write the nodes' labels, then the services' pins. In this order, adding a pin restarts no task.
 
     Returns the names of the volumes whose labels, and of the services whose pins, could not be written yet.
+    Nodes and services are read before the control object, and written with the version that was read. So a slow process
+    cannot undo the work of a process that knows newer homes.
     """
     all_nodes = nodes.read(context.engine)
     services = list_services(context.engine)
@@ -190,9 +176,8 @@ def _pin(context: Context, homed: Collection[str], services: Iterable[Service]) 
 
 
 def _write_pins(context: Context, service: Service, homed: Collection[str]) -> bool:
-    """Write the service's pins, and return whether that succeeded.
+    """Write the service's pins, and return whether that succeeded. Nothing is written during a transition.
 
-    Nothing is written during a transition, a temporary change of the service with which the leader reschedules tasks.
     `writes.rewrite` keeps the version to which `docker service rollback` returns.
     """
     return not read_transition(service.spec) and writes.rewrite(context, service, with_pins(service.spec, homed))

@@ -1,9 +1,4 @@
-"""How long a node must be idle before its machine is removed.
-
-That is the pool's `idle` time, in which the pool must not have grown. If the pool grows again soon after a removal, the
-next removal waits twice as long, up to an hour. So a load that comes and goes does not start and stop machines all the time,
-and a restless day does not keep its machines for the night.
-"""
+"""How long a node must be idle before its machine is removed."""
 
 from __future__ import annotations
 
@@ -20,7 +15,12 @@ class _Growth(NamedTuple):
 
 
 class IdleTimes:
-    """The recent growth and removals of each pool, by its name. Times are those of the monotonic clock."""
+    """The recent growth and removals of each pool, by its name. Times are those of the monotonic clock.
+
+    A node must be idle for the pool's `idle` time, in which the pool must not have grown. If the pool grows again soon
+    after a removal, the next removal waits twice as long, so that a load that comes and goes does not start and stop
+    machines all the time. MAX_IDLE_TIME limits that, so that they do not stay all night after such a day.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,11 +1,6 @@
-"""Let swarm try again to give nodes an address in `ingress`.
+"""Let swarm try again to give nodes an address in `ingress`, which it only does when a node is written.
 
-Swarm only tries when a node is written. So a node that has joined while the network was full, or before it was replaced,
-would stay without the routing mesh.
-
-The node's engine can also fail to use a new address: it sets up the network in the background, and records the address
-only afterwards (`Configure` in Docker's executor). It tries again only if its node has changed. So each write changes a
-label, and a node that still lacks the address is written again soon.
+A node that has joined while the network was full, or before it was replaced, would otherwise lack the routing mesh.
 """
 
 from __future__ import annotations
@@ -34,7 +29,12 @@ class _Write(NamedTuple):
 
 
 class IngressRepair:
-    """Runs on the leader, once a round."""
+    """Runs on the leader, once a round.
+
+    A node's engine can also fail to use a new address: it sets up the network in the background, and records the
+    address only afterwards (`Configure` in Docker's executor). It tries again only if its node has changed. So each
+    write changes a label, and a node that still lacks the address is written again soon.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -1,11 +1,4 @@
-"""Predict which services planned work on nodes would interrupt, for the plans of the command line.
-
-A `Layout` is a snapshot of the swarm's services and nodes. `layout.counts[service_id][node_id]` is a number of running
-tasks. A `Room` is the free capacity of a node, and a `Need` is what one task asks for.
-
-Before planned work, the leader reschedules tasks: it updates a service so that its tasks start on other nodes.
-`layout.refuse_rescheduling` returns why it must not do that with a service, or "".
-"""
+"""Predict which services planned work on nodes would interrupt, for the plans of the command line."""
 
 from __future__ import annotations
 

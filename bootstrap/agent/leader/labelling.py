@@ -1,9 +1,4 @@
-"""Write the labels and the availability that the inventory wants for each node. The leader does this periodically.
-
-`control` is the cluster's shared document, and `rules.swap` applies a function to its stored copy. `machines` has the
-provider's machines by instance ID, or is None if the provider did not answer. A node is `emptying` while the leader
-keeps it paused and reschedules its tasks. `reach` names a point at which tests interrupt the agent.
-"""
+"""Write the labels and the availability that labels.py has chosen for each node."""
 
 from __future__ import annotations
 

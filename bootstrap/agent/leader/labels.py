@@ -1,20 +1,7 @@
-"""Decide which labels and which availability each node should have. Pure functions; labelling.py writes the results.
+"""Decide which labels and which availability each node should have. Pure functions.
 
-The leader gives each node the labels and the availability that the inventory sets, which it reads from `control`, the
-cluster's shared JSON document. `machines` is the provider's list by instance ID, or None if it has not answered.
-
-If an operator changes a node's availability, that choice must last, even if the machine is replaced. Labels record
-this:
-
-- A node without LABEL_POOL is *new*: the leader has not labelled it yet.
-- APPLIED is the availability that the leader last took from the inventory. If the node's availability differs from it,
-  an operator has changed it.
-- A node with LABEL_HOLD is *held*: the leader leaves its availability alone. An upgrade of the engine also holds a node
-  for a while, which is then called *suspended*.
-- LABEL_FORMER is the ID of an earlier node of the same machine, whose labels this node has got back.
-
-Example: an operator drains the node of machine i-1, and the leader sets LABEL_HOLD to `by-hand`. When i-1 is replaced,
-`control["held"]` keeps its availability. The new node, its *successor*, is drained too, and gets `by-hand:i-1`.
+If an operator changes a node's availability, the node is held (LABEL_HOLD): that choice lasts, even if the machine is
+replaced.
 """
 
 from __future__ import annotations
@@ -53,6 +40,9 @@ def label_changes(control: Control, nodes: list[Node], machines: Machines) -> li
 
     Each node gets the labels of its pool and its machine, and the availability of the inventory unless it is held. A
     new node can also inherit a hold, and get back the labels of its machine's earlier node.
+    A node is new if it lacks LABEL_POOL.
+    For example, an operator drains the node of machine i-1, and the leader sets LABEL_HOLD to `by-hand`. When i-1 is
+    replaced, `control["held"]` keeps its availability. Its successor is drained too, and gets `by-hand:i-1`.
     """
     changes = []
     inheritable = _list_inheritable(control, nodes, machines)

@@ -1,17 +1,6 @@
 """Decide which tasks to spread, and whether the tasks of some nodes fit elsewhere. The swarm is not changed here.
 
-The leader cannot move a task directly. It changes the service for a while (a *transition*), and swarm then chooses
-which task ends and where the new one starts. A `Layout` is a snapshot of the swarm that predicts these choices. For
-example, with the tasks {node A: 3, node B: 1}, `find_shift` returns a `Shift` of one task from A to B.
-
-A `key` is the ID of a service, and a `node` the ID of a node. A method whose name begins with `refuse_` returns the
-reason against something, or "" if there is none.
-
-A `Room` is the free capacity of a node that accepts tasks, and a `Need` is what one task requires. `room.fits(need, n)`
-returns how many of n tasks fit, and `room.take(need, n)` places them, or removes them if n is negative. Needs with the
-same `kind` fit on the same nodes.
-
-A *branch* is a group of nodes that a service's placement preferences treat alike, such as a zone.
+In a transition, swarm chooses which task ends and where the new one starts. A `Layout` predicts these choices.
 """
 
 from __future__ import annotations
@@ -44,6 +33,7 @@ from .workload import Need, Room
 ROOMLESS = "no other node has room for its tasks"
 _CHANGING = "its stack is being deployed"
 _MAX_TARGETS = 10  # nodes that count as the possible places of a new task
+# A group of nodes that a service's placement preferences treat alike, such as a zone.
 Branch = tuple[str, ...]  # a node's values of the labels that a service prefers to spread over
 
 
@@ -66,6 +56,7 @@ class Layout:
 
     `now` is in seconds since 1970. `choose_shifts` sets `waits` if it skips a service for a reason that passes within
     seconds, so that the caller should try again.
+    In the methods, a `key` is the ID of a service, and a `node` the ID of a node.
     """
 
     def __init__(
@@ -146,6 +137,7 @@ class Layout:
         """Return the shift that spreads a service more evenly.
 
         Returns None unless a node with room has at least two tasks fewer than the service's fullest nodes.
+        For example, with the tasks {node A: 3, node B: 1}, the shift takes one task from A to B.
         """
         counts = self.counts[key]
         need = self.need_of(key)

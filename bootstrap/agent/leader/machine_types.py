@@ -1,13 +1,6 @@
-"""Predict the properties and resources of a pool's next machine, from the nodes that the pool has or had.
+"""Predict the facts and resources of a pool's next machine, from the nodes that the pool has or had.
 
-The leader needs this to decide whether a new machine could run the waiting tasks. A node's *facts* are the properties
-that placement constraints can name, such as {"node.role": "worker"}. These entries of the control object, the cluster's
-shared document, are used here:
-
-- `pools[name]["scale"]["machines"]`: the machine types that the inventory wants.
-- `types[name]`: those `machines` as last seen, and a time: only nodes created `after` it have these types. The time is
-  "" if all nodes count.
-- `scaled[name]["machine"]`: the prediction that was stored at the pool's last change of size, or None.
+The leader needs this to decide whether a new machine could run the waiting tasks.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""The leader's periodic repair of the managers: remove a dead one, or promote one that was demoted by mistake.
-
-Each manager has a *seat*, its permission to be a manager, in `control`, the cluster's shared JSON document. A removal
-frees the seat, so that a new machine can join in its place. `rules.swap` applies a function to the stored document.
-
-- `duties.dead_managers` returns the managers that do not respond, according to the health samples in `watch`.
-- `duties.to_promote` returns the workers that still have a seat, while there are too few managers.
-- `machines` has the provider's machines by instance ID, and is None if the provider did not answer.
-- `own_id` is the leader's node ID. `reach` names a point at which tests interrupt the agent.
-"""
+"""The leader's repair of the managers: remove a dead one, or promote one that was demoted by mistake."""
 
 from __future__ import annotations
 

@@ -1,13 +1,4 @@
-"""Decide which nodes are down for good, so that the leader can remove them from the swarm. Pure functions.
-
-`control` is the cluster's shared state document. `machines` has the provider's machines by instance ID, and is None if
-the provider did not answer. A `Node` has the ID of its machine in `instance`; `sure` is true if that ID is certain, and
-`member` if the node is in the managers' raft group.
-
-Two helpers return sets of node IDs:
-- `proven_gone`: nodes whose machine is terminated, has joined again as another node, or has reported leaving the swarm.
-- `find_seatless`: nodes that `control` lists as managers, but that are not in the raft group, as after a demotion.
-"""
+"""Decide which nodes are down for good, so that the leader can remove them from the swarm. Pure functions."""
 
 from __future__ import annotations
 

@@ -1,15 +1,4 @@
-"""The leader's part in rescheduling tasks: it completes transitions, empties nodes that leave, and spreads tasks.
-
-A *transition* is a service update that replaces tasks with tasks on other nodes (rescheduling.py). *Emptying* a node
-means moving its tasks away by transitions, while the node is paused and has a label that says so (`node.emptying`). The
-node is drained afterwards. An `Emptying` object has the progress of one node; at its `drain_time`, the node is drained
-even if its transitions have not ended. A node is *reclaimed* if the cloud has announced the end of its spot machine,
-which cannot be delayed.
-
-The leader calls `advance` in each pass of its main loop. Some passes also run a *round* of its periodic duties, which
-calls `begin_round`, then `empty` for each node that is to be drained, and later `spread`. A `Snapshot` caches what the
-calls of `empty` read in one round.
-"""
+"""The leader's part in rescheduling tasks: it completes transitions, empties nodes that leave, and spreads tasks."""
 
 from __future__ import annotations
 
@@ -44,7 +33,11 @@ class _Progress(NamedTuple):
 
 
 class Placement:
-    """Coordinates the transitions. Its state is only in memory; a new leader reads them from the services."""
+    """Coordinates the transitions. Its state is only in memory; a new leader reads them from the services.
+
+    The leader calls `advance` in each tick. A round calls `begin_round`, then `empty` for each node that is to be
+    drained, and later `spread`.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

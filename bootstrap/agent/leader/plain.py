@@ -1,11 +1,6 @@
-"""Decide whether the leader may update a service in order to move its tasks to other nodes.
+"""Decide whether a service is plain: whether a transition has no harmful side effect on it.
 
-Such an update is called a *transition*. It empties a node, or it *spreads* the tasks evenly over the nodes. Only
-*plain* services get one: those for which the update has no harmful side effect. The leader does not update the others,
-so their tasks are left to Docker's own drain.
-
-The `refuse_` and `describe_` functions return the reason against a transition as a text for people, or "" if there is
-none. They raise nothing.
+The tasks of other services are left to Docker's own drain. The reasons are texts for people.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""Track the machines that each autoscaled pool has requested from the cloud, until they join or are overdue.
-
-The leader's autoscaler (scaling.py) calls `PoolTracker.track` for each pool in each pass of its loop. `boot` is the
-pool's time limit for a new machine to join the swarm. Each machine that counts towards the pool's size is:
-
-- *ready* or *down*: it has a node, which works or has been down for too long;
-- *unjoined*: it has been running for `boot` seconds without becoming a node;
-- *coming*: it is none of the above, and has been awaited for less than `boot` seconds;
-- *overdue*: it has been awaited for longer, and is no longer expected.
-"""
+"""Track the machines that each autoscaled pool has requested from the cloud, until they join or are overdue."""
 
 from __future__ import annotations
 
@@ -22,7 +13,11 @@ from .shortages import Shortages
 
 
 class Supply(NamedTuple):
-    """The numbers of machines that a pool has requested, but cannot use yet."""
+    """The numbers of machines that a pool has requested, but cannot use yet.
+
+    A machine is coming while it has been awaited for less than the pool's `boot` seconds, and overdue after that. It is
+    unjoined if it has been running for that long without becoming a node.
+    """
 
     coming: int
     late: int  # overdue, down or unjoined

@@ -1,12 +1,6 @@
 """Publish the swarm's secrets, CA and managers in the control object, where booting machines find them.
 
-The control object is the JSON document in the cluster's store that all machines read. It has no secret itself, only a
-*pointer* for each: the version in the store, and a fingerprint (`fp`). The secrets have the keys "worker" and "manager"
-for the join tokens, and "unlock" for the unlock key.
-
-`publish` reads the swarm, writes each changed secret to the store, and only then changes its pointer. In the same write,
-it updates the list of managers, and frees the *seats* (permissions to join as a manager) whose machine or node is gone.
-`reach` names a point at which tests interrupt the agent.
+Each changed secret is written to the store before its pointer changes. The pointers' write also frees stale seats.
 """
 
 from __future__ import annotations

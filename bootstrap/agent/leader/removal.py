@@ -1,23 +1,6 @@
-"""The agent's command `remove`, which runs on a manager: drain, demote and delete another node.
+"""The verb `remove`, which runs on a manager: drain, demote and delete another node.
 
-A manager (`node.member`) is only removed if the *guard* allows it, which is the set of rules that protect the quorum
-(guard.py). The guard judges by recent *samples* of the nodes' states, which a `Watch` takes. `watch.refusal` takes one
-more sample, and returns why the manager may not be removed now, or None. `control` is the cluster's stored state,
-and `rules.swap` applies a function to it.
-
-`if_silent` says what to do about a node that is down, or does not report its containers:
-
-- ESTIMATE: wait until the containers' grace periods have passed.
-- RETURN: return at once, so that the command line can stop the containers on the machine itself, and then call again.
-- CONTINUE: go on, because the command line has done so.
-
-The answer, `Emptied`, is a dict with some of these keys:
-
-- `removed`: False if the node was gone already, or stays until the caller has stopped its containers.
-- `emptied`: False if the node's tasks have not ended in time.
-- `interrupted`: by service, why its tasks could not be rescheduled before the drain.
-- `unconfirmed`: the node is down or sends no reports, so its containers may still run.
-- `down`: swarm cannot reach the node. The constant DOWN sets both this key and `unconfirmed`.
+A manager is only removed if the guard allows it.
 """
 
 from __future__ import annotations
@@ -56,6 +39,8 @@ def remove(context: Context, node_id: str, timeout: float, if_silent: str = ESTI
 
     If the leader fails meanwhile, the removal begins once more: the engine fails during the election, and the guard
     needs new samples afterwards.
+    `if_silent` applies to a node that is down, or does not report its containers. With RETURN, the command line stops
+    the containers on the machine itself, and then calls again with CONTINUE.
     """
     own_id = observe(context).node_id
     if node_id == own_id:

@@ -1,8 +1,6 @@
 """Notice nodes that a person has removed with `docker node rm`, so that their machines may join again.
 
-Every manager calls `detect` regularly, to keep a file with the nodes that it has seen. The leader also calls `publish`,
-which adds the nodes that have disappeared to `removed` in the control object, the cluster's shared JSON document. A
-machine that finds its node's ID there joins again as a new node.
+Every manager keeps a file with the nodes that it has seen. The leader publishes those that have disappeared.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Replace the workers that do not work, although their machine runs. For a cloud's health checks, they work.
+"""Replace the workers that do not work, although their machine runs and passes the cloud's health checks.
 
 A pool's machines are replaced one at a time. If their successors fail too, the pauses between them double.
-`control["broken"]` and `control["repairs"]` keep what `status` and the next leader need to know.
 """
 
 from __future__ import annotations

@@ -1,26 +1,7 @@
-"""Move the tasks of a service to other nodes without stopping the service. This code runs on a manager.
+"""Reschedule the tasks of a service by a transition, since swarm has no call that moves a task.
 
-Swarm has no call for that. So the agent changes the service temporarily, and later undoes the change. This is a
-*transition*. It either empties nodes by adding constraints that exclude them (the kind EMPTY), or spreads tasks by
-adding a replica for a while (SPREAD). The code that empties nodes or spreads tasks calls `begin`, and then `advance`
-about once a second.
-
-All state is a `Transition`, stored as JSON in a label of the service (`read_transition` returns it, or None). Each
-write of that label is a *step*, and swarm refuses it if the service has changed since it was read. So any manager can
-take the next step, and the swarm's leader completes the transitions of commands that have ended. The steps are:
-
-1. `begin` sets the label, and changes nothing else.
-2. `begin` applies the constraints or the additional replica, and sets `applied`.
-3. `advance` writes the steps that `next_step` chooses. The last one has the kind DONE, and undoes the changes. Its
-   `outcome` is "" after a success.
-4. `advance` removes the label. The step DONE can still be read in the service's previous spec.
-
-These writes overwrite the previous spec, to which `docker service rollback` returns. So `writes.keep` saves the user's
-previous version in a swarm config, and `rollbacks.complete` continues such a rollback to that version, with a label of
-the kind BACK.
-
-`transitions.as_deployed` returns a service without a transition's changes. `reach` names a point at which tests
-interrupt the agent.
+All state is in a label of the service, and swarm refuses a write if the service has changed since it was read. So any
+manager can take the next step, and the leader completes the transitions of commands that have ended.
 """
 
 from __future__ import annotations
@@ -150,7 +131,11 @@ def read_last_failure(service: Service) -> str:
 
 
 def advance(context: Context) -> dict[str, Transition]:
-    """Take the next step of each transition. Returns the transitions that have not ended, by service ID."""
+    """Take the next step of each transition. Returns the transitions that have not ended, by service ID.
+
+    Call it about once a second after `begin`. `next_step` chooses the steps. The last one, DONE, undoes the changes.
+    One more write then removes the label, which can still be read in the service's previous spec.
+    """
     engine = context.engine
     if not list_transitions(engine):
         return {}

@@ -1,9 +1,4 @@
-"""Ask the provider to start and terminate machines, when the leader's autoscaling (scaling.py) has decided so.
-
-The autoscaling runs in rounds. A `Round` is the state of the cluster as it was read at the beginning of one.
-`context.metadata` is the provider's API, and `own_id` is the leader's node ID. `Decisions` stores the new sizes and the
-provider's errors for `bootstrap status`. `reach` names a point at which tests interrupt the agent.
-"""
+"""Ask the provider to start and terminate machines, when the leader's scaling has decided so."""
 
 from __future__ import annotations
 

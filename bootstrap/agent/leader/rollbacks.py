@@ -1,39 +1,7 @@
-"""Make `docker service rollback` reach the user's previous version, although the agent has updated the service since.
+"""Make `docker service rollback` reach the user's previous version, although the agent has written the service.
 
-Swarm keeps only the spec before the last write, `PreviousSpec`, and a rollback returns to that. But the agent also
-writes services, for example to reschedule their tasks. Such a change is a *transition*, and consists of *steps*: writes
-that carry a label with an increasing number, `step`. A `Transition` is the content of that label, and a final write
-removes it. The label points to a stored copy of the user's real previous version (stacks/previous.py).
-
-So after a transition, a rollback only returns to the last labelled step, which runs the same version. The leader
-notices that, and completes the rollback with two writes:
-
-1. the present version with a label of the kind BACK, which becomes the new `PreviousSpec`;
-2. the real previous version, without a label.
-
-For example, with the user's versions v1 and v2:
-
-    after                       present spec    PreviousSpec
-    the user's update           v2              v1
-    a transition                v2              v2 with label
-    `docker service rollback`   v2 with label   v2
-    the leader's write 1        v2 with BACK    v2 with label
-    the leader's write 2        v1              v2 with BACK
-
-A second rollback then returns to write 1, and is completed in the same way.
-
-rescheduling.py calls `complete` for each service that has the label. This module reads these fields of the label:
-
-- `kept`: the values that swarm forgets with each write. They include the pointer to the stored copy, which
-  `previous.read` follows, and the key SCALED if the service was autoscaled.
-- `template`: a hash of the tasks' spec at that step, which shows whether another program has changed it since.
-- `replicas`: in a label of the kind BACK, the number of replicas after the rollback.
-- `swapped`: at this step, the service has the previous version's registry login. A write with `swap` then takes the
-  login from `PreviousSpec`.
-
-`as_deployed` returns a service without the label and the transition's changes. `update_service` and `writes.write_step`
-return False, and write nothing, if the service has changed since it was read. The next call then tries again.
-`context.record` adds an event to the audit trail.
+Swarm keeps only the spec before the last write. So after a transition, a rollback only returns to its last step, which
+runs the same version. The leader notices that, and completes the rollback from a stored copy.
 """
 
 from __future__ import annotations
@@ -60,6 +28,15 @@ def complete(context: Context, service: Service, transition: Transition) -> bool
 
     This also starts the automatic rollback of a failed update, if a transition has kept swarm from starting it.
     Returns whether a rollback is in progress. The caller must then leave the service alone.
+
+    A rollback is completed with two writes. For example, with the user's versions v1 and v2:
+
+        after                       present spec    PreviousSpec
+        the user's update           v2              v1
+        a transition                v2              v2 with label
+        `docker service rollback`   v2 with label   v2
+        the leader's write 1        v2 with BACK    v2 with label
+        the leader's write 2        v1              v2 with BACK
     """
     engine = context.engine
     if _has_missed_its_rollback(service, transition):

@@ -1,11 +1,4 @@
-"""Rotate the join tokens for a scheduled job, whose permissions only let it write a request into the bucket.
-
-The leader polls for that request, which is JSON with `id`, `role` and `older_than` (seconds). It records its work under
-`requested` in the control object, the cluster's shared JSON document: first the request's `id` and the time `at`, and
-after the rotation also the `answer` or the `error`.
-
-`rules.swap` changes the control object with compare-and-swap, and returns (the stored object, its generation).
-"""
+"""Rotate the join tokens for a scheduled job, whose permissions only let it write a request into the bucket."""
 
 from __future__ import annotations
 
@@ -85,7 +78,10 @@ def _with_result(stored: Control, result: RequestedRotation) -> Control:
 
 
 def _parse(document: dict[str, Any]) -> tuple[str, tokens.RotationRequest]:
-    """Return the ID of a request, and what it asks for. Raises Refused for anything else, such as the unlock key."""
+    """Return the ID of a request, and what it asks for. Raises Refused for anything else, such as the unlock key.
+
+    A request has `id`, `role` and `older_than` (seconds).
+    """
     request_id = document.get("id")
     role = document.get("role")
     older_than = document.get("older_than")

@@ -1,11 +1,6 @@
-"""The leader's periodic maintenance of the cluster. upkeep.py calls `Rounds.run` about once a period.
+"""The leader's round: its periodic duties, in the order of `_list_duties`.
 
-One such call is a *round*, and each of its steps is a *duty*; `_list_duties` has their order. A duty that fails is
-logged, and repeated in the next round; the later duties still run. All duties see the cluster as it was read before the
-round (`Seen`). `schedule.continue_soon` asks for an early next round, because work is left.
-
-A machine's *group* is the cloud's autoscaling group that has started it. `reach` names a point at which tests interrupt
-the agent.
+A duty that fails is logged, and repeated in the next round. The later duties still run.
 """
 
 from __future__ import annotations
@@ -49,7 +44,7 @@ _WELCOME_TIME = 3.0  # seconds of a round in which launch hooks are answered
 class Seen(NamedTuple):
     """The cluster as it was read before a round."""
 
-    control: Control  # the control object: the cluster's shared JSON document, which `rules.swap` changes atomically
+    control: Control
     all_nodes: list[Node]
     own_id: str  # the leader's node ID
     machines: Machines  # the provider's machines by instance ID; None if the provider did not answer
@@ -154,8 +149,7 @@ class Rounds:
     def _publish(self, control: Control, all_nodes: list[Node], own_id: str, machines: Machines) -> None:
         """Store what machines need to join: the swarm's secrets, and the list of its managers.
 
-        This is done if the control object is outdated, if the store has lost a secret, or if a *seat* (a machine's
-        permission to join as a manager) must be freed.
+        This is done if the control object is outdated, if the store has lost a secret, or if a seat must be freed.
         """
         swarm = self._context.engine.swarm()
         live_secrets = secrets.live_secrets(self._context, swarm)

@@ -1,15 +1,7 @@
 """Find out whether containers still run on a drained node, so that its machine is not stopped too early.
 
-Swarm's list of tasks is not enough. Any write to a service, and any election, deletes the tasks of its removed
-replicas, even while their containers still stop. Such *forgotten* tasks appear only in the reports that each node's
-agent sends to the managers. Without a report, the command line asks the node itself (swarm/containers.py). Where that
-is impossible, as in a scale-in, the containers are assumed to be gone once their grace period has passed.
-
-A report (`Containers`) has `services`, whose keys are the IDs of the tasks with a running container, and `age_s`, its
-age in seconds or None if there is no complete report. Only the *resident* agent, the manager's permanent process,
-receives reports; other processes ask it.
-
-`waited` is always the number of seconds since the node was drained, or since the services were stopped.
+Any write to a service, and any election, deletes the tasks of its removed replicas, even while their containers still
+stop. Such forgotten tasks appear only in the nodes' reports.
 """
 
 from __future__ import annotations
@@ -55,7 +47,10 @@ def ask_resident(context: Context, node_id: str) -> Containers:
 
 
 def is_current(reported: Containers, waited: float) -> bool:
-    """Return whether the report arrived so long after the drain or stop that no container can start after it."""
+    """Return whether the report arrived so long after the drain or stop that no container can start after it.
+
+    `waited` is the seconds since the drain or stop.
+    """
     return reported["age_s"] is not None and waited - reported["age_s"] >= START_TIME
 
 
@@ -97,7 +92,8 @@ def find_running(
 ) -> Running:
     """Return what is left on a drained node; the result's `why` is empty if its machine may stop. Raises EngineError.
 
-    `read` returns the node's report. The first of these rules that applies decides:
+    `waited` is the seconds since the drain. `read` returns the node's report. Without `estimates`, the command line
+    asks a silent node itself. The first of these rules that applies decides:
 
     1. Wait if swarm lists running tasks, or if the report has containers of forgotten tasks.
     2. The node is empty if the report `is_current`.

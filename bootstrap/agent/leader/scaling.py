@@ -1,18 +1,7 @@
-"""Change the sizes of pools with `autoscale: {tasks: true}`: more machines for waiting tasks, fewer if nodes are idle.
+"""Resize the pools with `autoscale: {tasks: true}`: more machines for waiting tasks, fewer if nodes are idle.
 
-The leader's loop (rounds.py) calls `Scaling.run` once in each *round*. A round reads the pools, nodes and tasks, and
-then makes the first of these changes that is due, unless a pool is outside the limits of its schedule (schedules.py):
-
-1. It grows pools for tasks that wait and for their `spare` room, and withdraws requests for machines that no task needs any more.
-2. It terminates nodes that have been idle.
-
-One shortage leads to one decision: each round compares the tasks with the machines that exist or have been requested. A
-lost answer, a dead leader or a slow boot therefore does not start more machines.
-
-`control` is the cluster's shared document. Its `pools[name]["scale"]` has the limits `min` and `max`, and the seconds
-that a machine may need to `boot`. A `Round` holds what one round has read. A `State` has the free room of each node,
-and the tasks that wait. A `Pool` has the size and the supply of machines of one pool: see `_track_pool`. `Decisions`
-stores the changes and their reasons for `bootstrap status`.
+Each round compares the tasks with the machines that exist or have been requested. So a lost answer, a dead leader or a
+slow boot does not start more machines.
 """
 
 from __future__ import annotations
@@ -206,7 +195,7 @@ class Scaling:
         )
 
     def _adjust(self, view: Round, state: State, pools: list[Pool], all_nodes: list[Node]) -> bool:
-        """Make the first due change of the two listed at the top. Returns whether idle nodes are being terminated.
+        """Follow the waiting tasks, or else remove idle nodes. Returns whether idle nodes are being terminated.
 
         After a change, the sizes in `pools` are outdated, so the other kind of change waits for the next round.
         """

@@ -1,13 +1,4 @@
-"""Record the leader's scaling decisions (see scaling.py), so that `bootstrap status` can show them.
-
-They are stored in the control object, the cluster's shared JSON document, which `rules.swap` changes atomically:
-
-- `scaled[pool]` is the last decision: the old size (`from`), the new `size`, the reason (`why`), the time (`at`), the
-  provider's error (`failure`), and a description of the pool's new machines (`machine`).
-- `stuck[service]` says why no pool can run the waiting tasks of that service.
-
-`own_id` is the leader's node ID. A method raises AgentError if it cannot read or write the control object.
-"""
+"""Record the leader's scaling decisions in the control object, so that `bootstrap status` can show them."""
 
 from __future__ import annotations
 
@@ -24,7 +15,10 @@ DECISION_TTL = 300.0  # seconds in which a decision with the same sizes is not r
 
 
 class Decisions:
-    """Writes decisions and their failures. A round of scaling calls `begin_round` first, and `clear_failures` last."""
+    """Writes decisions and their failures. A round of scaling calls `begin_round` first, and `clear_failures` last.
+
+    `own_id` is the leader's node ID. A method raises AgentError if it cannot read or write the control object.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

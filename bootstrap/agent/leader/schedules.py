@@ -1,8 +1,6 @@
-"""Apply the `schedule` of pools: start machines up to the present `min`, and remove those above the present `max`.
+"""Apply the `schedule` of pools: start machines up to the present `min`, and remove those above `max`.
 
-The groups have the widest limits of all windows, so a schedule changes only their sizes. A pool that does not follow
-its tasks also returns to its `min` whenever its limits change. `control["scheduled"]` has the limits for which that is
-done, so that a new leader does not undo a later `bootstrap scale`.
+The groups have the widest limits of all windows, so a schedule changes only their sizes.
 """
 
 from __future__ import annotations
@@ -63,7 +61,12 @@ class Schedules:
         self._resizer = resizer
 
     def run(self, view: Round, sizes: Mapping[str, int], swarm: Swarm) -> bool:
-        """Bring the pools from their present `sizes` within their limits, and return whether a size has changed."""
+        """Bring the pools from their present `sizes` within their limits, and return whether a size has changed.
+
+        A pool that does not follow its tasks also returns to its `min` whenever its limits change.
+        `control["scheduled"]` has the limits for which that is done, so that a new leader does not undo a later
+        `bootstrap scale`.
+        """
         now = self._context.clock.wall()
         earlier = view.control["scheduled"]
         settled = {name: limits for name, limits in earlier.items() if _returns_to_minimum(view.control, name)}

@@ -1,18 +1,4 @@
-"""Move the services off one paused node, before it is drained or its engine restarts.
-
-Swarm has no call that moves a task. So each service gets a *transition*: a temporary update whose constraints exclude
-the node. `Emptying.step` (emptying.py) repeatedly calls `follow` to collect the outcomes and then `begin` to start
-more transitions. It calls `give_up` when the time is over. Each service is in one of four states:
-
-- Due: it gets a transition as soon as no other update is in the way.
-- Moving (in `moved`): its transition has begun, and the outcome has not been recorded.
-- Postponed (a time in `_retry_at`): it is due again at that time of the monotonic clock.
-- Settled (_NEVER in `_retry_at`): its transition has failed for good, or it cannot have one. The drain stops its tasks.
-
-A `key` is the ID of a service, and `paused` has the IDs of all nodes that are being emptied. A `Snapshot` caches the
-swarm's state for one step; its `layout` knows where tasks run and where they would fit. `Times` has two deadlines:
-a service may wait for a deployment or a starting task until `wait_until`, and transitions end at `transitions_end`.
-"""
+"""Reschedule the services of one paused node for emptying.py, each with a transition that excludes the node."""
 
 from __future__ import annotations
 
@@ -40,7 +26,13 @@ _RECHECK_INTERVAL = 5.0  # seconds until a service that lacks tasks is looked at
 
 
 class ServiceMoves:
-    """The states of the services on one node.
+    """The states of the services on one node. A `key` is the ID of a service, which is in one of four states:
+
+    - Due: it gets a transition as soon as no other update is in the way.
+    - Moving (in `moved`): its transition has begun, and the outcome has not been recorded.
+    - Postponed (a time in `_retry_at`): it is due again at that time of the monotonic clock.
+    - Settled (_NEVER in `_retry_at`): its transition has failed for good, or it cannot have one. The drain stops
+      its tasks.
 
     With `restart`, only the engine restarts, and no drain follows. `reason` is for the audit trail. The caller reads
     two results, which both map the name of a service to a reason:
@@ -98,7 +90,10 @@ class ServiceMoves:
                 self._move_or_defer(node, service, paused, snapshot)
 
     def _move_or_defer(self, node: Node, service: Service, paused: set[str], snapshot: Snapshot) -> None:
-        """Leave the service due, postpone it, settle it, or begin its transition: the first of these that applies."""
+        """Leave the service due, postpone it, settle it, or begin its transition: the first of these that applies.
+
+        `paused` has the IDs of all nodes that are being emptied.
+        """
         clock = self._context.clock
         layout = snapshot.layout
         key = service.id

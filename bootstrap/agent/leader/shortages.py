@@ -1,18 +1,6 @@
 """Withdraw a pool's request for machines that the cloud does not deliver, once its tasks run in other pools.
 
-A pool that does not get its machines is *starved*. To withdraw its request, the leader lowers the size of its group. A
-machine may start in just that moment, and the group would then terminate any of its machines. So the working ones are
-first *shielded*: protected from scale-in. The control object, the cluster's shared document, records each shield until
-`end_shields` removes it. `context.metadata` makes the calls to the cloud, and `own_id` is the leader's node ID.
-
-In each round of the leader's periodic work, scaling.py calls `find_relieved`, and then `withdraw` for its results.
-
-A `State` describes the swarm, and counts tasks by their `Need`, which has the ID of their `service`:
-
-- `rooms`: the nodes that accept tasks, by ID. Their `facts` are what constraints compare.
-- `movable`: {node ID: {need: count}}, the tasks that could run on another node.
-- `waiting`: {need: count}, the tasks for which swarm has found no node.
-- `names`: the names of the services, by ID.
+The leader lowers the size of the group, and first protects its working machines with a `Shield`.
 """
 
 from __future__ import annotations

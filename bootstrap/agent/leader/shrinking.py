@@ -1,18 +1,6 @@
-"""Scale pools in: terminate the machines whose nodes have not been needed for the pool's idle time.
+"""Scale pools in: terminate the machines whose nodes have been spare for the pool's idle time.
 
-A node is *spare* if it has no tasks to reschedule, or if they fit on the other nodes. The leader's autoscaler
-(scaling.py) calls `Shrinking.run` in each *round*, one pass of its loop, that has made no other change. It passes:
-
-- `view`: the nodes and machines at the start of the round. Its `candidates` are the nodes that may be removed, each
-  with its machine, and its `control` is the cluster's shared document with the settings of the pools.
-- `state`: the free resources of each node (`rooms`), the tasks that swarm could not place (`waiting`), and the nodes
-  with tasks that must not be rescheduled (`occupied`).
-
-The *reach* of a node are the pools to which its tasks can move. Nodes of several pools are emptied at the same time
-only if their pools and reaches do not overlap, so they compete for no room and share no service.
-
-A `key` is the ID of a node. This module only asks the cloud to terminate machines. The cloud then waits until the
-leader has drained and removed their nodes.
+The cloud then waits until the leader has drained and removed their nodes.
 """
 
 from __future__ import annotations
@@ -40,7 +28,10 @@ _RESCHEDULING_SHARE = 0.75  # the share of `timeouts.drain` within which a batch
 
 
 class Shrinking:
-    """Remembers since when each node is spare, and removes the nodes that have been spare for long enough."""
+    """Remembers since when each node is spare, and removes the nodes that have been spare for long enough.
+
+    A `key` is the ID of a node.
+    """
 
     def __init__(self, context: Context, idle_times: IdleTimes, decisions: Decisions, resizer: Resizer) -> None:
         self._context = context
@@ -183,7 +174,11 @@ def _list_irreplaceable(state: State) -> list[str]:
 
 
 def _find_reach(state: State, ids: Iterable[str]) -> set[str]:
-    """Return the pools with a node on which swarm may place a task of these nodes."""
+    """Return the reach of these nodes: the pools with a node on which swarm may place one of their tasks.
+
+    Nodes of several pools are emptied at the same time only if their pools and reaches do not overlap, so that they
+    compete for no room and share no service.
+    """
     needs = {need.conditions: need for key in ids for need in state.movable.get(key, ())}
     return {room.pool for room in state.rooms.values() if any(map(room.suits, needs.values()))}
 

@@ -1,7 +1,6 @@
 """Act on the verdicts of swarm/split.py: record a split, remove the smaller side, or begin a new epoch.
 
-On ssh, the control object is stored in the swarm itself (`store.in_engine`). A manager then cannot hear the other side,
-and only records the split in the audit trail.
+On ssh, a manager cannot hear the other side, and only records the split.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
-"""A cache of the swarm's nodes and tasks, for the code that empties nodes.
+"""A cache of the swarm's nodes and tasks for one pass of the code that empties nodes.
 
-To *empty* a node is to pause it and reschedule its tasks, before it is drained or its engine restarts. The agent on a
-manager does this in repeated passes over the nodes, and creates a new `Snapshot` for each pass. The nodes share
-the snapshot, so that the cost of a pass does not grow with the square of their number.
+The nodes share it, so that the cost of a pass does not grow with the square of their number.
 """
 
 from __future__ import annotations

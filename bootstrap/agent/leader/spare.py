@@ -1,20 +1,7 @@
-"""Decide which nodes are *spare*: an autoscaled pool can do without them, because their tasks fit on other nodes.
+"""Decide which nodes are spare: a pool can do without them, because their tasks fit on other nodes.
 
-shrinking.py simulates the placement of the tasks twice:
-
-1. `find_spare` packs the tasks tightly, which shows the nodes that are spare together. The caller measures for how long
-   each node has been spare.
-2. Before nodes are removed, `choose_fitting` places their tasks in the least favourable order, which swarm may use.
-
-The types are from workload.py, and nodes are named by their IDs:
-
-- A `Need` is what one task asks for. Needs of the same `kind` fit on the same nodes. `size_of` sorts small ones first.
-- A `Room` is the free capacity of a node. `fits(need, n)` returns how many of n tasks fit, and `take(need, n)` places
-  them, or removes them if n is negative. The functions here change the rooms, but restore them before they return.
-- The `State` has the `rooms` by node, the nodes that are `occupied` by tasks that must stay, and in `movable` each
-  node's *load*: the tasks that would have to be rescheduled, as {Need: number of tasks}.
-
-`placeholders` have the same form. They are the room that pools keep free, which must still be there afterwards.
+`find_spare` packs the tasks tightly. Before a removal, `choose_fitting` places them in the least favourable order,
+which swarm may use. Both restore the rooms that they change.
 """
 
 from __future__ import annotations
@@ -77,7 +64,10 @@ def sort_by_zone(nodes: Iterable[str], zones: Mapping[str, str], sizes: Mapping[
 
 
 class _TightPacking:
-    """Reschedules each task to the first node of `order` that has room. A node that gets tasks has to stay."""
+    """Reschedules each task to the first node of `order` that has room. A node that gets tasks has to stay.
+
+    A node's load is the tasks that would have to be rescheduled.
+    """
 
     def __init__(self, rooms: Mapping[str, Room], order: Sequence[str]) -> None:
         self._rooms = rooms

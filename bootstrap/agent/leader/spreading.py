@@ -1,17 +1,6 @@
-"""Even out the tasks of each service over the nodes, by moving one of its tasks at a time.
+"""Even out the tasks of each service over the nodes, by rescheduling one of its tasks at a time.
 
-Swarm has no call that moves a task. So the service gets a *transition*: a temporary update that adds one replica and
-then removes one (rescheduling.py). Swarm chooses both nodes, so a transition can fail to help.
-
-- `Layout` (layout.py) predicts swarm's choices. It proposes a `Shift`: the move of one task from one of its `sources`
-  to one of its `targets`, which are node IDs.
-- `Spreading` begins the transitions for these shifts, and backs off from a service if they do not help. Both the
-  leader and a user's command (spreading_once.py) use it.
-- `Balancing` decides when the leader spreads tasks by itself: only while the cluster is *calm*, which means that no
-  node has changed for a while. It reads the tasks again only if nodes or services have changed, or after some minutes.
-
-A `key` is the ID of a service, and `counts` are the numbers of its running tasks by node ID. `control` is the
-cluster's shared document, with the settings of the pools.
+A transition adds one replica and then removes one. Swarm chooses both nodes, so it can fail to help.
 """
 
 from __future__ import annotations
@@ -57,7 +46,10 @@ class Attempt(NamedTuple):
 
 
 class Spreading:
-    """Begins transitions, and remembers for each service how many have not helped."""
+    """Begins transitions, and remembers for each service how many have not helped.
+
+    A `key` is the ID of a service, and `counts` are the numbers of its running tasks by node ID.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -154,7 +146,11 @@ def allow_by_pools(control: Control, spare: Collection[str], layout: Layout, shi
 
 
 class Balancing:
-    """Spreads tasks automatically if a pool has `spread: true`. The leader calls `run` in each pass of its loop."""
+    """Spreads tasks automatically if a pool has `spread: true`. The leader calls `run` in each pass of its loop.
+
+    It only acts while the cluster is calm: no node has changed for a while. It reads the tasks again only if nodes or
+    services have changed, or after some minutes.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

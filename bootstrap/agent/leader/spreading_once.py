@@ -1,14 +1,4 @@
-"""Spread the tasks of services evenly over the nodes on behalf of a command, and report the result.
-
-A service is *crowded* if it has several tasks on one node. It is *uneven* if it has a `Shift`: a task that could go
-from its fullest node to an emptier one. A *transition* is the temporary update of the service that carries out a shift.
-`Spreading.step` begins transitions, and records the IDs of their services in `attempts`. `rescheduling.advance`
-continues them, and returns the open ones by service ID. Both are repeated until the selected services are even or the
-time is over.
-
-A `Layout` is a snapshot of the running tasks (`counts[service ID][node ID]`) that predicts where swarm would put a
-task. A `key` is always the ID of a service.
-"""
+"""Spread the tasks of services evenly over the nodes on behalf of a command, and report the result."""
 
 from __future__ import annotations
 
@@ -80,7 +70,7 @@ def spread(
 
 
 def _list_uneven(layout: Layout, selection: Selection) -> dict[str, Shift]:
-    """Return the next shift of each selected service that is uneven, by service ID."""
+    """Return the next shift of each selected service, by service ID. A service that has one is uneven."""
     shifts = map(layout.find_shift, layout.list_crowded())
     return {shift.service: shift for shift in shifts if shift and selection.allows(layout, shift)}
 

@@ -1,16 +1,7 @@
-"""Replace *stranded* tasks: pending tasks that swarm's scheduler has given up.
+"""Replace stranded tasks: pending tasks that swarm's scheduler has given up.
 
 After any write to a service, the scheduler forgets those of its tasks for which it finds no node. They then wait
-forever, even if a node has room (moby/moby#53722). When a service is scaled down, swarm first removes the tasks without
-a node. So `writes.scale` replaces exactly these tasks with two writes: fewer replicas, then the former number. With 5
-replicas of which 2 have no node, it writes 3 and then 5.
-
-The smaller number (3) stays in the service's previous spec, and is called the service's *step* here. A `docker service
-rollback` would first return to that number, and stop the tasks above it. So when more tasks have found a node, the two
-writes are repeated to raise the step.
-
-The first write adds a label to the spec, which `read_transition` parses. Its kind is DONE, and its `number` is the
-step. The leader uses other kinds of that label while it reschedules tasks.
+forever, even if a node has room (moby/moby#53722).
 """
 
 from __future__ import annotations
@@ -71,7 +62,14 @@ def _would_change_slots(service: Service, tasks: list[Task], nodeless: list[Task
 
 
 class Stranded:
-    """Finds and replaces stranded tasks. The leader calls `run` in each round of its main loop."""
+    """Finds and replaces stranded tasks. The leader calls `run` in each round of its main loop.
+
+    When a service is scaled down, swarm first removes the tasks without a node. So two writes replace exactly these:
+    with 5 replicas of which 2 have no node, `writes.scale` writes 3 and then 5.
+    The smaller number stays in the previous spec, and is called the service's step here. A `docker service rollback`
+    would first return to it, and stop the tasks above it. So when more tasks have found a node, the two writes are
+    repeated to raise the step.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

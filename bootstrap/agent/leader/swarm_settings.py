@@ -1,9 +1,4 @@
-"""Change the whole swarm: whether its managers are locked, the lifetime of node certificates, and its root CA.
-
-The command line calls `configure` and `rotate_ca` on a manager. Both *publish* the swarm's join tokens and unlock key:
-they write them to the cluster's store, from which other machines read them. `reach` names a point at which tests
-interrupt the agent.
-"""
+"""Change the whole swarm: whether its managers are locked, the lifetime of node certificates, and its root CA."""
 
 from __future__ import annotations
 

@@ -1,16 +1,4 @@
-"""Rotate the swarm's join tokens and its unlock key. A *role* names one of them: "worker", "manager" or UNLOCK.
-
-`rotate` takes a *lease* in the control object, the cluster's shared document. It lets the swarm create new secrets,
-publishes them, and ends the lease. To *publish* a secret is to save it in the cluster's store for secrets, and to write
-a *pointer* to `control["secrets"][role]`: its `version` in the store, its fingerprint (`fp`) and its time (`at`).
-
-After a rotation, the old token stops working at once. Until the new one is published, a joining machine is refused and
-tries again. If the process is killed in between, the leader's reconciler publishes the new tokens. Two rotations at the
-same time do no harm, because a pointer is only changed if it still is as it was read. The lease only avoids a second,
-unnecessary rotation.
-
-`rules.swap` changes the control object by compare-and-swap. `reach` names a point at which tests interrupt the agent.
-"""
+"""Rotate the swarm's join tokens and its unlock key. Here, a role names one: "worker", "manager" or UNLOCK."""
 
 from __future__ import annotations
 
@@ -102,7 +90,11 @@ def _find_old(context: Context, request: RotationRequest, control: Control) -> l
 
 
 def _rotate_with_lease(context: Context, request: RotationRequest, own_id: str) -> list[str]:
-    """Take the lease, rotate the secrets that are still too old, and return their roles."""
+    """Take the lease, rotate the secrets that are still too old, and return their roles.
+
+    The lease only avoids a second, unnecessary rotation. Two at the same time do no harm, because a pointer is only
+    changed if it still is as it was read.
+    """
     lease: RotationLease = {"id": os.urandom(8).hex(), "instance": context.metadata.identity().instance}
     _take_lease(context, lease)
     reach("rotate.leased")
@@ -152,7 +144,11 @@ def _take_lease(context: Context, lease: RotationLease) -> None:
 
 
 def _rotate(context: Context, roles: list[str], own_id: str, control: Control) -> None:
-    """Rotate the secrets in the swarm and publish them. The audit trail gets the start and the outcome."""
+    """Rotate the secrets in the swarm and publish them. The audit trail gets the start and the outcome.
+
+    The old token stops working at once. Until the new one is published, a joining machine is refused and tries again.
+    If the process is killed in between, the leader publishes the new tokens.
+    """
     detail = ", ".join(roles)
     epoch = int(control["epoch"])
     context.record("rotate", epoch=epoch, outcome="began", detail=detail)

@@ -1,21 +1,4 @@
-"""Decide the next step of a *transition*, which replaces tasks of one service with tasks on other nodes. Pure functions.
-
-- To empty nodes (the kind EMPTY), constraints exclude them, and swarm updates only their tasks.
-- To spread tasks (SPREAD), the service gets one more replica, and loses it when the new task works.
-
-A `Transition` is stored in a label of the service. The leader (rescheduling.py) repeatedly calls `next_step`, and
-writes the result to the service. Each such write is a *step*. They come in this order:
-
-1. Labelled (`applied` is False): only the label is set.
-2. Applied: the service has the constraints or the additional replica, and swarm is working on that.
-3. Withdrawn (only SPREAD; `limit` is not None): the additional task has failed or is late, and is kept off all nodes.
-4. The kind DONE: the changes are undone. `outcome` is "" unless the transition has failed, and `error` is a task's
-   error.
-
-Further fields of a `Transition`: `until` is its deadline, `nodes` are the IDs of the excluded nodes, `slot` is the slot
-of the additional replica, and `replicas` is the number of replicas before the transition. `action` is the service's own
-`failure_action`, or "" for `pause`. Times are in seconds since 1970.
-"""
+"""Decide the next step of a transition that empties nodes (EMPTY) or spreads tasks (SPREAD). Pure functions."""
 
 from __future__ import annotations
 
@@ -95,7 +78,14 @@ def age_of(task: Task, now: float) -> float:
 def next_step(
     service: Service, transition: Transition, progress: Progress, node_ids: Collection[str], now: float
 ) -> Transition | None:
-    """Return the transition as it must be written next, or None to keep waiting. `node_ids` lists all nodes."""
+    """Return the transition as it must be written next, or None to keep waiting. `node_ids` lists all nodes.
+
+    The steps come in this order, and `now` is in seconds since 1970:
+    1. Labelled (`applied` is False): only the label is set.
+    2. Applied: the service has the constraints (EMPTY) or one more replica (SPREAD), and swarm is working on that.
+    3. Withdrawn (only SPREAD; `limit` is not None): the additional task has failed or is late, and gets no node.
+    4. The kind DONE: the changes are undone.
+    """
     state = service.update_state
     if transitions.is_redeployed(service, transition):  # another program has begun an update
         # Wait for that update, but only until the deadline: it may itself be waiting for a node that we exclude.

@@ -1,15 +1,6 @@
-"""A manager's part of the agent's main loop: it reports its health, and maintains the cluster while it is the leader.
+"""A manager's part of the agent's main loop: it writes its beat, and maintains the cluster while it is the leader.
 
-Each pass of the main loop is a *tick*. It first takes a `Turn`, the step that keeps this node in the swarm, and then
-calls these methods of `Upkeep`:
-
-1. `report_health` writes this manager's heartbeat for the other managers.
-2. `run` samples the health of all managers. On the leader, it also does the urgent work and, about once a `period`, a
-   *round*: it asks the provider for its machines, and runs the duties of rounds.py.
-3. `rest` waits for the next tick.
-
-`control` is the control object, the cluster's shared document; `timer(control, name)` returns one of its durations in
-seconds. A *transition* is a service update with which the leader moves tasks to other nodes.
+Each tick calls `report_health`, `run` and `rest`.
 """
 
 from __future__ import annotations

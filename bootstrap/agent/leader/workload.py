@@ -1,7 +1,6 @@
 """What the tasks of a swarm need, and the free room on its nodes, from the answers of the Engine API.
 
-This is the model with which scaling and spreading predict where swarm can place tasks. A node's *facts* are its properties
-that constraints can name, such as `node.labels.x`, and its plugins.
+With this model, scaling and spreading predict where swarm can place tasks.
 """
 
 from __future__ import annotations
