@@ -382,7 +382,10 @@ class HasPlanRole(Protocol):
     """A provider for which `iam --for plan` prints a role that reaches no node."""
 
     def has_plan_role(self) -> bool:
-        """Return whether this user has no more access to the machines than that role; False without machines."""
+        """Return whether this user is denied a machine's console, as that role is; False without machines."""
+
+    def decides_access(self) -> bool:
+        """Return whether the cloud's permissions decide who reaches the nodes, and not SSH keys alone."""
 
     def read_beats(self) -> Mapping[str, Beat]:
         """Return the last health report of each manager, by instance."""

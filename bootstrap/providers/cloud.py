@@ -182,6 +182,9 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
             return error.is_denial
         return False
 
+    def decides_access(self) -> bool:
+        return True
+
     def read_beats(self) -> Mapping[str, Beat]:
         with control.translate_store_errors(self.cluster.name, "the managers' health reports"):
             return self._objects.beats()

@@ -3,11 +3,11 @@
 import json
 import re
 import shlex
-import threading
 import urllib.error
 import urllib.request
 from contextlib import contextmanager
 from copy import deepcopy
+from types import SimpleNamespace
 from urllib.parse import quote
 
 import boto3
@@ -16,6 +16,12 @@ import pytest
 from botocore.exceptions import ClientError
 from ruamel.yaml import YAML
 
+from bootstrap.agent.protocol.control import FORMED, NO_CONTROL
+from bootstrap.core.plan.review import _explain_no_quorum
+from bootstrap.model.cluster import Role
+from bootstrap.providers.base import Instance
+from tests.fakes.clock import FakeClock
+from tests.providers.aws.test_existing_account import create_existing
 from tests.providers.test_first_contact import PLACES, User
 from tests.providers.test_scheduled_jobs import log_in
 from tests.simulators.aws.hostless import hostless as hostless_aws
@@ -287,33 +293,111 @@ def test_the_role_has_only_actions_that_read_settings(team):
                 assert not re.search("Vpn|Console|Password|Command|Session|InstanceAttribute|Spot|Events", name)
 
 
-def test_managers_that_do_not_respond_give_3(team):
-    """This leaves reports in the bucket, so it is the last test of the shared cluster."""
-    ended = threading.Event()
-    report = {"n": 0, "led": "node"}
-
-    def beat():
-        while not ended.wait(0.5):
-            report["n"] += 1
-            team.put("health/1.json", json.dumps(report).encode())
-
-    thread = threading.Thread(target=beat)
-    thread.start()
+@contextmanager
+def reporting(team, beat):
+    """Let the managers report this instead, or nothing."""
+    with ONE_AT_A_TIME:
+        usual, team.swarm.beat = team.swarm.beat, beat
     try:
-        assert plan(team.job, code=0)["only_cloud"]
-        report["led"] = ""
-        assert "no manager responds with a quorum" in team.job.run("plan", "--detailed-exitcode", code=3)
+        yield
     finally:
-        ended.set()
-        thread.join()
-    team.put("health/1.json", json.dumps({"n": 0, "led": "node"}).encode())  # its machine hangs
-    silent = plan(team.job)
+        team.swarm.beat = usual
+
+
+def test_managers_that_do_not_respond_give_3(team):
+    assert plan(team.job, code=0)["only_cloud"]
+
+    with reporting(team, {"led": ""}):
+        assert "no manager responds with a quorum" in team.job.run("plan", "--detailed-exitcode", code=3)
+    with reporting(team, None):
+        team.put("health/1.json", json.dumps({"n": 0, "led": "node"}).encode())  # its machine hangs
+        silent = plan(team.job)
     assert (silent["only_cloud"], silent["changes"], silent["notes"][-1]["code"]) == (False, [], "no_quorum")
+
+
+@pytest.fixture
+def region():
+    with hostless_aws() as cloud:
+        yield cloud
+
+
+def create_small(region, folder, managers=1, **settings):
+    """The operator of a new cluster on AWS. `up` does not wait, so it logs in to no machine."""
+    operator = User(folder, "aws", region.env)
+    operator.inventory |= {"managers": {"count": managers}, "pools": {}, "upkeep": {"stable": "6s"}}
+    operator.inventory["aws"] |= {"network": {"egress": "public"}, **settings}
+    if settings.get("access") == "ssh":
+        operator.inventory["managers"]["open"] = [{"port": 22, "from": ["203.0.113.0/24"]}]
+    operator.run("up", "--yes", "--no-wait")
+    return operator
+
+
+def test_an_operator_without_consoles_gets_no_review(region, tmp_path):
+    owner = create_small(region, tmp_path)
+    owner.run("iam", "-o", "json")
+    policy = json.loads(owner.stdout)["operator"]
+    policy["Statement"].append({"Effect": "Deny", "Action": "ec2:GetConsoleOutput", "Resource": "*"})
+    operator = User(tmp_path, "aws", region.person("operator", policy))
+    operator.inventory = owner.inventory
+    (tmp_path / "shop.yml").write_text(json.dumps({"services": {"web": {"image": "127.0.0.1:1/shop:1"}}}))
+
+    operator.inventory["stacks"] = {"shop": {"files": ["shop.yml"], "env": {"PASSWORD": "${PASSWORD}"}}}
+    assert "error[E060]" in operator.run("plan", code=2)
+
+    del operator.inventory["stacks"]
+    region.members.answer = lambda _instance, _script: (1, "", "no space left on device")
+    silent = plan(operator)
+    assert (silent["only_cloud"], silent["changes"]) == (False, [])
+
+
+@pytest.mark.slow
+def test_with_access_by_ssh(region, tmp_path):
+    """No host key is saved, and the role may not read one from a console, so there is no connection."""
+    job = log_in(create_small(region, tmp_path, access="ssh"), region, "plan")
+
+    assert plan(job, code=0)["only_cloud"]
+
+
+@pytest.mark.slow
+def test_with_an_existing_vpc_and_bucket(region, tmp_path):
+    ids = create_existing(region)
+    network = {"vpc": ids["vpc-0123"], "subnets": {zone: ids[f"subnet-0{zone * 3}"] for zone in "abc"}}
+    s3 = region.client("s3")
+    s3.create_bucket(Bucket="theirs", CreateBucketConfiguration={"LocationConstraint": region.name})
+    backups = {"Action": ["s3:GetObject", "s3:GetObjectVersion"], "Resource": "arn:aws:s3:::theirs/prod/backup/*"}
+    policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Principal": "*", **backups}]}
+    s3.put_bucket_policy(Bucket="theirs", Policy=json.dumps(policy))
+    job = log_in(create_small(region, tmp_path, network=network, bucket="theirs"), region, "plan")
+    region.calls.clear()
+
+    assert plan(job, code=0)["only_cloud"]
+    assert {call.name for call in region.calls if re.search("Denied|Unauthorized", call.error)} == ATTEMPTS["aws"]
+
+
+@pytest.mark.parametrize(
+    ("count", "cause"),
+    [(1, "1 of 3 managers run"), (3, "none has reported a leader for 60 s")],
+    ids=["too few run", "none has a report"],
+)
+def test_no_quorum_is_assumed(count, cause):
+    machines = [Instance(f"i-{n}", f"m{n}", Role.MANAGER, "managers", "a", "", "running", 1.0) for n in range(3)]
+    control = {**NO_CONTROL, "phase": FORMED, "managers": [{"instance": machine.id} for machine in machines]}
+    provider = SimpleNamespace(read_beats=dict)
+
+    assert _explain_no_quorum(provider, machines[:count], control, FakeClock()) == cause
 
 
 def read_workflow():
     (text,) = re.findall(r"(?s)```yml\n(name: clusters\n.*?)```", (ROOT / "docs/guides/operate.md").read_text())
     return YAML(typ="safe").load(text)["jobs"]
+
+
+def test_the_manual_names_the_subject_of_each_job():
+    page = (ROOT / "docs/guides/operate.md").read_text()
+
+    for job in read_workflow().values():
+        end = f"environment:{job['environment']}" if "environment" in job else "pull_request"
+        assert f"`PREFIX:{end}`" in page
 
 
 @pytest.mark.slow

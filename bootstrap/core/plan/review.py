@@ -20,10 +20,11 @@ from bootstrap.inventory.diagnostics import NOT_SET, Diagnostic
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Plan
 from bootstrap.providers.base import HasPlanRole, Instance, Provider
-from bootstrap.swarm.view import managers
+from bootstrap.swarm.view import Silence, View, managers, observe
 
 _UNSET_VARIABLES = frozenset({"E060", NOT_SET, "W060", "W174"})
 _UNREADABLE_FILE = "E001"
+_NO_ACCESS = "no_node_access"
 POLL_INTERVAL = 2.0  # seconds between two reads of the managers' health reports
 
 
@@ -44,9 +45,19 @@ def compares_only_cloud(provider: Provider) -> bool:
     if not isinstance(provider, HasPlanRole):
         return False
     try:
-        return provider.control() is None or provider.has_plan_role()
+        control = provider.control()
+        if control is None:
+            return True
+        return provider.has_plan_role() and _may_be_review(provider, observe(provider, control, provider.instances()))
     except BootstrapError:
         return False
+
+
+def _may_be_review(provider: HasPlanRole, view: View | Silence) -> bool:
+    """Return False if this user may ask the managers, as an operator does who only may not read consoles."""
+    if isinstance(view, View):
+        return False
+    return view.is_denied or not view.reasons or not provider.decides_access()
 
 
 def as_review(plan: Plan, cluster: Cluster, provider: Provider, clock: Clock) -> Plan:
@@ -56,10 +67,12 @@ def as_review(plan: Plan, cluster: Cluster, provider: Provider, clock: Clock) ->
     """
     if not (plan.unknown and isinstance(provider, HasPlanRole)):
         return plan
+    if provider.decides_access() and not any(note["code"] == _NO_ACCESS for note in plan.notes):
+        return plan  # this user may ask the managers, so their silence counts
     control = provider.control()
     if control is None or not provider.has_plan_role():
         return plan
-    notes = [note for note in plan.notes if note["code"] != "no_node_access"]  # it advises an operator's permissions
+    notes = [note for note in plan.notes if note["code"] != _NO_ACCESS]  # it advises an operator's permissions
     if cause := _explain_no_quorum(provider, provider.instances(), control, clock):
         fix = f"run `bootstrap status {cluster.file}` as an operator"
         silent = Note("no_quorum", None, f"no manager responds with a quorum: {cause}", fix)
@@ -81,8 +94,6 @@ def _explain_no_quorum(provider: HasPlanRole, machines: Sequence[Instance], cont
     # A report has no time, so only its change shows that the manager works. Each writes several in this window.
     window = timer(control, "stable")
     first = provider.read_beats()
-    if not first:
-        return ""
     for _ in polls(clock, window, POLL_INTERVAL):
         for instance, beat in provider.read_beats().items():
             if beat.get("led") and beat != first.get(instance):

@@ -332,6 +332,9 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
     def read_console(self, instance: Instance) -> str:
         return read_console(self.api, instance.id)
 
+    def decides_access(self) -> bool:
+        return settings_of(self.cluster).access != "ssh"
+
     def lacking(self) -> Mapping[str, str]:
         """Return by pool why its group has fewer machines than desired."""
         return self._describe_failures(limits.find_failures(self._context))

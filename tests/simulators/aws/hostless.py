@@ -243,6 +243,8 @@ def hostless(name: str = REGION) -> Iterator[Region]:
     def live() -> None:
         while not ended.wait(LOOK):
             with ONE_AT_A_TIME:
+                for swarm in members.swarms.values():
+                    swarm.notice(call.parameters.get("Prefix") for call in calls[-20:])
                 members.live()
 
     with raised(cloud), offer_endpoints(), Server(("127.0.0.1", 0), control=lambda *_: None) as server:

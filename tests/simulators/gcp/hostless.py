@@ -71,6 +71,7 @@ class Members:
                     self._boot(key, raw)
                     running.setdefault(raw["labels"][UID], []).append(_describe_instance(raw))
             for uid, machines in running.items():
+                self._swarms[uid].notice(call.get("prefix") for call in self._gcp.calls[-20:])
                 self._swarms[uid].live(machines)
 
     def answer(self, method: str, target: str, headers: dict[str, str], body: bytes) -> Answer:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -41,6 +41,10 @@ class StandInSwarm:
     bucket: Bucket
     boot_time: float = 0.0  # seconds from the start of a worker until it joins
     world: World = field(default_factory=World)
+    # The managers begin their health reports when somebody lists these, so that other tests have a quiet bucket.
+    is_watched: bool = False
+    beat: dict[str, Any] | None = field(default_factory=lambda: {"led": "node"})  # what they report; None: nothing
+    _last_beat: int = 0  # in seconds
     _members: set[str] = field(default_factory=set)  # the IDs of the instances that have joined, since each joins once
     _started: dict[str, float] = field(default_factory=dict)  # when each instance was first seen, by ID
 
@@ -65,8 +69,21 @@ class StandInSwarm:
                 self._members.add(machine.id)
                 world.nodes[machine.hostname] = {**node(machine, engine=engine_of(now)), **world.set_by_hand(machine)}
         self._keep_up(now)
+        self._report_health(managers)
         if managers:
             self._answer_request(now, managers[0].hostname)
+
+    def notice(self, listed: Iterable[object]) -> None:
+        """Take the prefixes of the last listings of objects."""
+        self.is_watched = self.is_watched or f"{self.cluster}/health/" in listed
+
+    def _report_health(self, managers: Sequence[Instance]) -> None:
+        second = int(time.monotonic())
+        beat = self.beat
+        if self.is_watched and beat is not None and second != self._last_beat:
+            self._last_beat = second
+            for manager in managers:
+                ObjectStore(self.bucket, self.cluster).beat(manager.id, {**beat, "n": second})
 
     def run(self, hostname: str, argv: Sequence[str], stdin: str) -> Result:
         """The answer of that machine's agent."""
