@@ -46,7 +46,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Backup, Cluster, Pool
 from bootstrap.model.engines import NEWEST_ENGINE
 from bootstrap.model.inventory_keys import InventoryKey, find_key
-from bootstrap.model.resource import FieldChange, Resource, name_changes
+from bootstrap.model.resource import FieldChange, Resource, Stage, name_changes
 from bootstrap.model.ssh_keys import SETTING, name_keys
 from bootstrap.model.summary import Location
 from bootstrap.model.units import spell_duration
@@ -71,6 +71,7 @@ _POOL_KEYS = {
     "scale.min": InventoryKey("{pool}.min"),
     "scale.max": InventoryKey("{pool}.max"),
     "scale.idle": InventoryKey("{pool}.autoscale.idle", spell_duration),
+    "scale.spare": InventoryKey("{pool}.autoscale.spare"),
     "scale.boot": InventoryKey("{pool}.timeouts.boot", spell_duration),
     "scale.machines": InventoryKey("{pool}.machines"),
 }
@@ -81,6 +82,7 @@ class ControlResource(Resource):
     """What the inventory sets and the nodes must know: number of managers, each pool's labels and availability."""
 
     kind: ClassVar[str] = "control"
+    stage: ClassVar[Stage] = Stage.CONTROL
     title: ClassVar[str] = "the settings that the nodes read"
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         "managers_target": InventoryKey("managers.count"),
@@ -215,6 +217,8 @@ def _pool_settings(pool: Pool, cluster: Cluster) -> dict[str, Any]:
             # This only shows whether new machines have another size than the present ones. `local` has no types.
             "machines": list(pool.machines) or [str(getattr(cluster.settings, "memory", ""))],
         }
+        if pool.spare:
+            settings["scale"]["spare"] = pool.spare
     if pool.schedule:
         settings["schedule"] = pool.schedule
     if cluster.is_repaired(pool):

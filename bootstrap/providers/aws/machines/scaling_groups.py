@@ -22,7 +22,7 @@ from bootstrap.model.inventory_keys import (
     GROUP_KEYS,
     InventoryKey,
 )
-from bootstrap.model.resource import Resource
+from bootstrap.model.resource import Resource, Stage
 from bootstrap.model.units import spell_duration
 from bootstrap.providers import fleet
 from bootstrap.providers.aws.context import DISK, AwsContext
@@ -75,6 +75,7 @@ class ScalingGroup(Resource):
     """
 
     kind: ClassVar[str] = "auto-scaling-group"
+    stage: ClassVar[Stage] = Stage.MACHINES
     affects_cost: ClassVar[bool] = True
     inventory_keys: ClassVar[Mapping[str, InventoryKey]] = {
         **GROUP_KEYS,
@@ -153,7 +154,7 @@ class ScalingGroup(Resource):
             if self.target_groups:
                 params["TargetGroupARNs"] = target_arns(self.context, self.target_groups)
             self._save("create_auto_scaling_group", params, is_mixed=False)
-        except AwsError as error:  # if an answer is lost, botocore repeats the call
+        except AwsError as error:  # if an answer is lost, the call is repeated
             if error.reason != "AlreadyExists" or not find_group(self.context, self.name):
                 raise
         self._api.set_cpu_target(self._cpu_target, before=NO_CPU_TARGET)
@@ -262,7 +263,7 @@ class ScalingGroup(Resource):
         """Give an existing group at least this size. Until its next update, the CPU target cannot shrink it."""
         self._api.set_cpu_target(CpuTarget(self.cpu, only_adds=bool(self.cpu)), before=self._cpu_target)
         size = max(size, group_sizes(self.context).get(self.name, 0))
-        self._api.call("update_auto_scaling_group", MaxSize=max(self.maximum, size), DesiredCapacity=size)
+        self._api.resize(MaxSize=max(self.maximum, size), DesiredCapacity=size)
 
     def delete(self) -> None:
         """Delete the group with its machines, and wait until it is gone.

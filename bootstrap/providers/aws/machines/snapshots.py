@@ -7,6 +7,7 @@ calls `create` or `delete` on the resources that differ. A resource's *key* is K
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -69,7 +70,7 @@ class SnapshotSchedule(Resource):
         else:
             tags = tags_of({"Tags": context.new_tags(self.name, {POOL: self.pool})})
             allowed = {key: value for key, value in tags.items() if accepts_tag(key)}
-            self._call("create_lifecycle_policy", Tags=allowed, **body)
+            self._call("create_lifecycle_policy", is_done=self._find, Tags=allowed, **body)
         _, *duplicates = context.wait_for(self.name, self._find)
         self._delete(duplicates)
 
@@ -105,7 +106,7 @@ class SnapshotSchedule(Resource):
 
 def accepts_tag(name: str) -> bool:
     """Return whether Lifecycle Manager allows a tag of this name."""
-    return "@" not in name
+    return re.fullmatch(r"[a-zA-Z0-9+,./:;<=_-]+", name) is not None
 
 
 def _is_role_unknown(error: AwsError) -> bool:
