@@ -21,6 +21,7 @@ _DUTIES = {
     "backup": "backs up data",
     "replica": "scales replicas",
     "home": "keeps services with the volumes of their images",
+    "filter": "keeps the swarm's ports closed to strangers",
 }
 
 

@@ -6,6 +6,7 @@ import shlex
 import pytest
 
 from tests.compatibility.releases import extract_release
+from tests.compatibility.repair_rule import list_other_changes
 from tests.e2e.face import eventually
 from tests.e2e.homes.shop import DATA, ROWS, Shop
 
@@ -32,7 +33,7 @@ def test_a_running_cluster_gets_its_homes_and_moves_them(outside, tmp_path):
         shop.run("up")
         tasks = list_tasks(shop)
         shop.face.env = today
-        assert [change["kind"] for change in shop.run("plan")["changes"]] == ["homes"]
+        assert [change["kind"] for change in list_other_changes(shop.run("plan"))] == ["homes"]
         shop.run("up")
         assert (shop.home(), list_tasks(shop), shop.run("plan")["changes"]) == ("hm-moved-web-2", tasks, [])
 
