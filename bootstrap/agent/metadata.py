@@ -1,11 +1,6 @@
 """This machine's identity, the list of all machines, and the scaling of pools, as the provider offers them.
 
-`Metadata` is the interface through which the agent on a node talks to its provider. The providers `local` and `ssh`
-implement it here, and the clouds in their own folders.
-
-A machine's *group* is what starts and replaces it, such as an Auto Scaling group. A pool's *reserve* is its stopped
-machines, which start first when it grows. The *leader* is the agent on the swarm's leading manager. The *operator lock*
-is held by a command such as `up` while it changes the cluster.
+`local` and `ssh` implement the interface `Metadata` here, and the clouds in their own folders.
 """
 
 from __future__ import annotations
@@ -22,7 +17,6 @@ from bootstrap.agent.protocol.names import OPERATOR_LOCK_TTL
 from .engine import unix_http
 from .errors import Unavailable
 from .files import read_file
-from .protocol.boots import BootFailure, parse_console
 from .protocol.documents import parse_object
 from .protocol.names import CLIENTS_KEY
 from .store import Store
@@ -294,14 +288,6 @@ def list_machines(metadata: Metadata, known: Iterable[str] = ()) -> dict[str, Ma
         return machines if metadata.identity().instance in machines else None
     except Unavailable:
         return None
-
-
-def find_boot_failure(metadata: Metadata, machine: Machine) -> BootFailure | None:
-    """Return which step of an unjoined machine's boot has failed, and since when; None if none has.
-
-    Each call is a request to the provider. Raises MetadataUnavailable.
-    """
-    return parse_console(metadata.read_console(machine))
 
 
 def is_held(now: str | None, written: str | None) -> bool:

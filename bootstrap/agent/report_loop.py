@@ -1,11 +1,6 @@
 """Report this machine to the managers, and on a manager receive the reports of all nodes.
 
 It runs beside the main loop, which can be busy for minutes. A missing report never makes a node count as failed.
-
-Each `*Watch` and the `Meter` collects a part of the report: `_report` lets them update, and `_measure` reads their
-results. The `Sender` sends the report to all managers, with the node's swarm certificate (`Credentials`). On a manager,
-a `Listener` puts the reports of all nodes into INBOX, from which the other loops read them. `Local` is the engine's
-state; its `managers` are pairs of a node ID and an address, and `control_available` means that this node is one.
 """
 
 from __future__ import annotations
@@ -38,6 +33,7 @@ from .reports.questions import Responder
 from .reports.sender import Sender
 from .reports.tasks import TaskWatch
 from .reports.tls import Credentials
+from .reports.unmanaged import UnmanagedWatch
 from .reports.usage import Meter
 from .this_node import Local
 
@@ -76,6 +72,7 @@ class Reporter:
         self._meter = Meter(context)
         self._network = NetworkWatch(context)
         self._tasks = TaskWatch(context)
+        self._unmanaged = UnmanagedWatch(context)
         self._pulls = PullWatch(context)
         self._ingress = IngressWatch(context)
         self._credentials = Credentials(context)
@@ -119,6 +116,7 @@ class Reporter:
         self._attempts.run(lambda: self._listen(local if local.control_available else None))
         peers = sorted(address for _, address in local.managers if address not in ("", local.address))
         self._attempts.run(self._tasks.update)
+        self._attempts.run(self._unmanaged.update)
         self._attempts.run(self._pulls.update)
         self._attempts.run(lambda: self._network.check(peers))
         self._attempts.run(self._date_volumes)
@@ -160,10 +158,11 @@ class Reporter:
             "killed_in": self._tasks.killed_in,
             "disk_contents": self._contents(),
             "anonymous": self._tasks.anonymous,
+            "unmanaged": self._unmanaged.places,
             "hidden_routes": routes.find_hidden(context.paths),
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
+            "due_hook": post_join.find_due(context, self._node),
             "booted": _find_boot(context),
-            "has_due_hooks": post_join.is_due(context, self._node),
             "engine_started": _find_engine_start(context),
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,

@@ -28,9 +28,10 @@ def machine_state(**changed):
         "killed_in": [],
         "disk_contents": [],
         "anonymous": {},
+        "unmanaged": {},
         "hidden_routes": [],
         "failed_hook": "",
-        "has_due_hooks": False,
+        "due_hook": "",
         **changed,
     }
 

@@ -1,8 +1,4 @@
-"""Follow the workers whose machine runs, but is no working node: since when, and whether it has data.
-
-The times are only in memory, so a new leader gives each machine its full time again. What is known about data cannot be
-found out later, so `control["broken"]` keeps it for the next leader. What neither knows counts as data.
-"""
+"""Follow the workers whose machine runs, but is no working node: since when, and whether it has data."""
 
 from __future__ import annotations
 
@@ -13,7 +9,7 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.metadata import Machine
 from bootstrap.agent.protocol.boots import BootFailure
 from bootstrap.agent.protocol.control import Control
-from bootstrap.agent.protocol.machine import MachineReport
+from bootstrap.agent.protocol.machine import MachineReport, UnmanagedPlace
 from bootstrap.agent.protocol.times import parse_time
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.swarm.nodes import Node, machine_of
@@ -34,11 +30,13 @@ class Worker:
     born: float  # when its node was created, or else when it was first listed; in seconds since 1970
     data: str  # why it counts as having data; "" if it is known to have none
     nodes: list[Node] = field(default_factory=list)
+    unmanaged: dict[str, UnmanagedPlace] = field(default_factory=dict)  # as it has reported before it went down
     judged: str = ""  # the result of `_describe` for the nodes to which `data` applies
     was_ready: bool = False  # whether this leader has seen it ready since `data` was last found out
     is_watched: bool = False  # whether this leader has seen it in an earlier round
     is_uncounted: bool = False  # a person has set it aside in the cloud, or it belongs to another group
     failure: BootFailure | None = None  # the step of its boot that has failed, if it has not joined
+    running_step: str = ""  # the step that has begun last, likewise
     since: float | None = None  # since when it has been running without a working node, by the monotonic clock
 
     @property
@@ -47,7 +45,11 @@ class Worker:
 
 
 class BrokenWorkers:
-    """The machines of the pools, as of the last `update`."""
+    """The machines of the pools, as of the last `update`.
+
+    The times are only in memory, so a new leader gives each machine its full time again. What is known about data
+    cannot be found out later, so `control["broken"]` keeps it for the next leader. What neither knows counts as data.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -109,7 +111,7 @@ class BrokenWorkers:
         born = self._context.clock.wall()
         stored = control["broken"].get(machine.instance)
         if stored:
-            return Worker(machine, born, stored["data"], judged=stored["nodes"])
+            return Worker(machine, born, stored["data"], unmanaged=stored.get("unmanaged", {}), judged=stored["nodes"])
         return Worker(machine, born, "" if is_new else UNKNOWN_DATA)
 
     def _assign_nodes(self, all_nodes: list[Node]) -> None:
@@ -134,6 +136,7 @@ class BrokenWorkers:
             if worker.is_up:
                 worker.data = UNKNOWN_DATA  # this remains if a person removes its node
                 worker.judged = ""
+                worker.unmanaged = {}
                 worker.was_ready |= any(node.state == "ready" for node in worker.nodes)
             elif worker.judged == _describe(worker.nodes):
                 continue
@@ -151,8 +154,20 @@ class BrokenWorkers:
         for worker in changed:
             names = [services[node.id] for node in worker.nodes if node.id in services]
             worker.data = f"it may have data of service {names[0]}" if names else ""
+            self._add_unmanaged(worker, reports)
             worker.judged = _describe(worker.nodes)
             worker.was_ready = False
+
+    def _add_unmanaged(self, worker: Worker, reports: Mapping[str, MachineReport]) -> None:
+        """Add the data of containers outside the swarm, which only the node's own report shows."""
+        reported = [reports[node.id]["unmanaged"] for node in worker.nodes if node.id in reports]
+        known = [places for places in reported if places is not None]
+        worker.unmanaged = {name: place for places in known for name, place in places.items()}
+        if worker.unmanaged and not worker.data:
+            container = min(place["container"] for place in worker.unmanaged.values())
+            worker.data = f"it may have data of container {container}, which runs outside the swarm"
+        elif worker.was_ready and not known:
+            worker.data = worker.data or UNKNOWN_DATA
 
 
 def _describe(nodes: list[Node]) -> str:

@@ -1,18 +1,7 @@
-"""Change the sizes of pools with `autoscale: {tasks: true}`: more machines for waiting tasks, fewer if nodes are idle.
+"""Resize the pools with `autoscale: {tasks: true}`: more machines for waiting tasks, fewer if nodes are idle.
 
-The leader's loop (rounds.py) calls `Scaling.run` once in each *round*. A round reads the pools, nodes and tasks, and
-then makes the first of these changes that is due, unless a pool is outside the limits of its schedule (schedules.py):
-
-1. It grows pools for tasks that wait and for their `spare` room, and withdraws requests for machines that no task needs any more.
-2. It terminates nodes that have been idle.
-
-One shortage leads to one decision: each round compares the tasks with the machines that exist or have been requested. A
-lost answer, a dead leader or a slow boot therefore does not start more machines.
-
-`control` is the cluster's shared document. Its `pools[name]["scale"]` has the limits `min` and `max`, and the seconds
-that a machine may need to `boot`. A `Round` holds what one round has read. A `State` has the free room of each node,
-and the tasks that wait. A `Pool` has the size and the supply of machines of one pool: see `_track_pool`. `Decisions`
-stores the changes and their reasons for `bootstrap status`.
+Each round compares the tasks with the machines that exist or have been requested. So a lost answer, a dead leader or a
+slow boot does not start more machines.
 """
 
 from __future__ import annotations
@@ -46,7 +35,7 @@ from .schedules import Schedules, Swarm, with_present_limits
 from .shortages import Shortages, add_kept_tasks
 from .shrinking import Shrinking
 from .unjoined import MAX_ROUND_GAP, Unjoined
-from .unpinned_data import find_holders, has_last_copy
+from .unpinned_data import find_holders, find_unmanaged_holders, has_last_copy
 from .workload import State
 
 
@@ -128,6 +117,7 @@ class Scaling:
             read_layout=read_layout,
             has_last_copy=partial(has_last_copy, tasks, services, reports),
         )
+        state.occupied.update(find_unmanaged_holders(view.candidates.keys(), reports))
         state.occupied.update(find_holders(view.candidates.keys() - state.occupied, tasks, services, reports))
         is_scheduled = self._schedules.run(view, sizes, Swarm(listed, tasks, services, reports))
         has_removed = is_scheduled or self._adjust(view, state, pools, all_nodes)
@@ -206,7 +196,7 @@ class Scaling:
         )
 
     def _adjust(self, view: Round, state: State, pools: list[Pool], all_nodes: list[Node]) -> bool:
-        """Make the first due change of the two listed at the top. Returns whether idle nodes are being terminated.
+        """Follow the waiting tasks, or else remove idle nodes. Returns whether idle nodes are being terminated.
 
         After a change, the sizes in `pools` are outdated, so the other kind of change waits for the next round.
         """

@@ -1,8 +1,6 @@
-"""Apply the `schedule` of pools: start machines up to the present `min`, and remove those above the present `max`.
+"""Apply the `schedule` of pools: start machines up to the present `min`, and remove those above `max`.
 
-The groups have the widest limits of all windows, so a schedule changes only their sizes. A pool that does not follow
-its tasks also returns to its `min` whenever its limits change. `control["scheduled"]` has the limits for which that is
-done, so that a new leader does not undo a later `bootstrap scale`.
+The groups have the widest limits of all windows, so a schedule changes only their sizes.
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ from .scaling_decisions import Decisions
 from .scaling_round import Round
 from .shrinking import MAX_REMOVALS
 from .spare import sort_by_zone
-from .unpinned_data import find_holders, has_last_copy
+from .unpinned_data import find_holders, find_unmanaged_holders, has_last_copy
 
 _RESCHEDULING_SHARE = 0.75  # of `timeouts.drain`: the time within which a batch of nodes should be emptied
 
@@ -63,7 +61,12 @@ class Schedules:
         self._resizer = resizer
 
     def run(self, view: Round, sizes: Mapping[str, int], swarm: Swarm) -> bool:
-        """Bring the pools from their present `sizes` within their limits, and return whether a size has changed."""
+        """Bring the pools from their present `sizes` within their limits, and return whether a size has changed.
+
+        A pool that does not follow its tasks also returns to its `min` whenever its limits change.
+        `control["scheduled"]` has the limits for which that is done, so that a new leader does not undo a later
+        `bootstrap scale`.
+        """
         now = self._context.clock.wall()
         earlier = view.control["scheduled"]
         settled = {name: limits for name, limits in earlier.items() if _returns_to_minimum(view.control, name)}
@@ -155,11 +158,12 @@ def _keep_last_copies(view: Round, free: Sequence[str], most: int, swarm: Swarm)
 
 
 def _find_irreplaceable(asked: set[str], swarm: Swarm) -> set[str]:
-    """Return the IDs of nodes whose tasks have data or work that would be lost. Unlike in scaling, room does not matter."""
+    """Return the IDs of nodes whose containers have data or work that would be lost. Unlike in scaling, room does not matter."""
     nodes = workload.read_state(swarm.listed, (), swarm.services).occupied  # of the services that a backup has stopped
     modes = {service.id: service.mode for service in swarm.services}
     for task in swarm.tasks:
         mode = modes.get(task.service_id, "")
         if task.node_id and not task.has_ended and mode != "Global" and workload.is_irreplaceable(mode, task.template):
             nodes.add(task.node_id)
+    nodes |= find_unmanaged_holders(asked, swarm.reports)
     return nodes | find_holders(asked - nodes, swarm.tasks, swarm.services, swarm.reports)
