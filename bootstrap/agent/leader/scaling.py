@@ -108,9 +108,7 @@ class Scaling:
             control=control,
             own_id=own_id,
             machines=machines,
-            candidates=find_candidates(
-                list_resized(control) & sizes.keys(), all_nodes, counted
-            ),  # the nodes that may be removed
+            candidates=find_candidates(list_resized(control) & sizes.keys(), all_nodes, counted),
             settled=settled,
             staying={node.id for node in all_nodes if node.state == "ready"} - leaving.keys(),
             leaving=leaving,
