@@ -41,6 +41,15 @@ class CommandFailed(BootstrapError):  # noqa: N818 - the name is a statement
         tail = "\n".join((result.stderr or result.stdout).strip().splitlines()[-5:])
         super().__init__(f"`{command}` failed with exit code {result.code}: {tail}", where=where, code="command_failed")
         self.result = result
+        self.tail = tail
+
+
+class ConnectionLost(BootstrapError):  # noqa: N818 - the name is a statement
+    """A connection that had worked is broken. With `may_have_run`, the command was already sent."""
+
+    def __init__(self, what: str, *, where: str, fix: str, may_have_run: bool) -> None:
+        super().__init__(what, where=where, fix=fix, code="unreachable")
+        self.may_have_run = may_have_run
 
 
 def format_command(argv: Sequence[str]) -> str:

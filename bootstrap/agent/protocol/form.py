@@ -7,12 +7,12 @@ Infinity or a huge number.
 from __future__ import annotations
 
 import contextlib
-import re
 from typing import Any, NamedTuple, cast
 
 from .homes import Copy
-from .machine import DataDiskState, IdentityState, LogsState, MachineReport, Usage
+from .machine import DataDiskState, IdentityState, LogsState, MachineReport, UnmanagedPlace, Usage
 from .text import printable
+from .times import parse_time
 
 MAX_TEXT = 400  # characters
 MAX_ITEMS = 20  # of a list; `status` passes the lists of all nodes on
@@ -20,7 +20,6 @@ _MAX_NUMBER = 1 << 63
 _MAX_CPUS = 8192  # Linux's limit
 _CPU_SLACK = 2  # times the node's CPUs that a task may report, since a late sample inflates its average
 _UNKNOWN_SHARE = {"used": 0, "total": 0}
-_STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\S*")
 
 
 class _Each(NamedTuple):
@@ -37,6 +36,7 @@ class _Each(NamedTuple):
 #   (FORM, FORM)           the first alternative that matches
 _SHARE = {"used": float, "total": float}
 _DISK_PROBLEM = {"problem": (None, {"code": str, "what": str, "reason": str})}
+_UNMANAGED = _Each({"container": str, "kind": str})
 # The form of a node's report. Its texts are only quoted in messages; the advice for a problem is chosen by its code.
 FORM = {
     "usage": {"cpus": _SHARE, "memory_bytes": _SHARE, "disk_bytes": _SHARE, "inodes": _SHARE},
@@ -54,10 +54,11 @@ FORM = {
     "killed_in": [str],
     "disk_contents": [{"kind": str, "bytes": int, "largest": str}],
     "anonymous": _Each(str),
+    "unmanaged": (None, _UNMANAGED),
     "hidden_routes": [{"bridge": str, "subnet": str, "route": str}],
     "failed_hook": str,
+    "due_hook": str,
     "booted": str,
-    "has_due_hooks": bool,
     "engine_started": str,
     "tasks": _Each({"service": str, "cpus": float, "memory_bytes": float}),
     "endings": _Each({"code": str, "detail": str}),
@@ -87,8 +88,8 @@ def check_report(value: Any) -> MachineReport:
         "data_disk": report["data_disk"] and check_data_disk(report["data_disk"]),
         "logs": check_logs(report["logs"]),
         "disk_contents": [part for part in report["disk_contents"] if part["bytes"] >= 0],
-        "booted": report["booted"] if _STAMP.fullmatch(report["booted"]) else "",
-        "engine_started": report["engine_started"] if _STAMP.fullmatch(report["engine_started"]) else "",
+        "booted": _check_stamp(report["booted"]),
+        "engine_started": _check_stamp(report["engine_started"]),
         "tasks": tasks,
         "loops": [loop for loop in report["loops"] if loop["seconds"] >= 0 and loop["state"] in ("failing", "hung")],
     }
@@ -129,6 +130,11 @@ def check_anonymous(value: Any) -> dict[str, list[str]]:
     return dict(_check(value, {"services": _Each([str])})["services"])
 
 
+def check_unmanaged(value: Any) -> dict[str, UnmanagedPlace]:
+    """Return the places in a node's answer to `list-unmanaged`."""
+    return dict(_check(value, {"places": _UNMANAGED})["places"])
+
+
 def check_written(value: Any) -> set[str]:
     """Return the names of the volumes in a node's answer to `list-written`."""
     return set(_check(value, {"volumes": _Each(str)})["volumes"])
@@ -152,6 +158,15 @@ def check_logs(value: Any) -> LogsState:
         "loss_causes": list(dict.fromkeys(logs["loss_causes"])),
     }
     return cast("LogsState", {**logs, **corrected})
+
+
+def _check_stamp(stamp: str) -> str:
+    """Return the time stamp, or "" if it is impossible."""
+    try:
+        parse_time(stamp)
+    except ValueError:
+        return ""
+    return stamp
 
 
 def _check(value: Any, form: Any) -> Any:

@@ -36,7 +36,7 @@ class Fleet:
         self.leader = self.cluster.leader
         self.swarm = self.cluster.world.swarms[self.cluster.control["swarm_id"]]
         self.inbox = Inbox(self.cluster.clock.now)
-        self.reports = {}  # by instance: what it reports while it is up
+        self.reports = {}  # by instance: what it reports while it is up, if not the usual; None if it is silent
         self.replaced = []
         self.times = []
         self.error = None
@@ -56,8 +56,9 @@ class Fleet:
         end = self.cluster.clock.now() + seconds
         while self.cluster.clock.now() < end:
             for instance, host in list(self.cluster.hosts.items()):
-                if host.engine.up and instance in self.reports:
-                    self.inbox.put(host.engine.node_id, json.dumps(self.reports[instance]).encode())
+                report = self.reports.get(instance, machine_report())
+                if host.engine.up and host.engine.node_id and report:
+                    self.inbox.put(host.engine.node_id, json.dumps(report).encode())
                 if host.engine.up and (host is self.leader or not host.joined):
                     host.agent.tick()
             self.cluster.clock.sleep(3)
@@ -127,13 +128,33 @@ def test_a_worker_that_returns_gets_its_full_time_again(fleet):
     assert (fleet.replaced, fleet.cluster.control["broken"]) == ([], {})
 
 
+def test_a_worker_stays_for_the_volume_of_a_container_outside_the_swarm(fleet):
+    places = {"pgdata": {"container": "pg", "kind": "local"}}
+    fleet.reports[HUNG] = machine_report(unmanaged=places)
+    fleet.run(20)
+    fleet.hang()
+    fleet.run(LONG)
+    fleet.assert_stays("container pg")
+    assert fleet.cluster.control["broken"][HUNG]["unmanaged"] == places
+
+
+@pytest.mark.parametrize("report", [None, machine_report(unmanaged=None)])
+def test_a_worker_stays_if_it_has_not_reported_its_containers(fleet, report):
+    fleet.reports[HUNG] = report
+    fleet.run(160)
+    fleet.hang()
+    fleet.run(LONG)
+    fleet.assert_stays("not known")
+
+
 def test_a_slow_boot_gets_twice_its_timeout(fleet):
+    vars(fleet.leader.metadata)["read_console"] = lambda _: "bootstrap-boot: pre-docker.01-ca.sh began\n"
     slow = fleet.boot_broken()
     fleet.run(2 * BOOT - 5)
     assert fleet.replaced == []
     fleet.run(40)
     assert fleet.replaced == [slow]
-    assert "without joining the swarm" in fleet.events()[0][2]
+    assert "without joining the swarm; its pre_docker hook ca.sh has not ended" in fleet.events()[0][2]
 
 
 def fail_boot(fleet, since):
@@ -374,7 +395,7 @@ def test_a_node_that_changes_while_it_is_down_is_still_replaced(fleet):
 @pytest.mark.parametrize("case", ["single task", "unwritten copy"])
 def test_an_old_report_proves_nothing(fleet, case):
     fleet.deploy(**WITHOUT_DATA[case])
-    del fleet.reports[HUNG]
+    fleet.reports[HUNG] = None
     fleet.run(150)
     fleet.hang()
     fleet.run(LONG)
