@@ -1,9 +1,4 @@
-"""Remove secrets from the diagnostic texts that `bootstrap dump` collects: those of the inventory, stacks and nodes.
-
-`Secrets` collects known values: `add(value, mark)` registers one, and `hide(text)` replaces each with its mark, by
-default REDACTED. `raw` is the inventory as parsed YAML, before variables are filled in. A value that is only a
-reference such as `${TOKEN}` is no secret, and stays visible.
-"""
+"""Remove the secrets of the inventory, stacks and nodes from the texts that `bootstrap dump` collects."""
 
 from __future__ import annotations
 
@@ -137,7 +132,10 @@ def inventory_text(path: Path) -> str:
 
 
 def private_values(raw: Any) -> Iterator[str]:
-    """Yield every value below a secret key."""
+    """Yield every value below a secret key.
+
+    `raw` is the inventory as parsed YAML, before its variables are filled in.
+    """
     if isinstance(raw, Mapping):
         for key, value in raw.items():
             if _is_private(key, raw):

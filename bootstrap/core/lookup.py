@@ -1,13 +1,6 @@
-"""Find the pool, machine or node that the user has named on the command line.
+"""Find the pool, machine or node that the user has named.
 
 `word` is the user's argument: a hostname, an instance ID, or a node ID or its first characters.
-
-A `Member(node, instance)` is a node of the swarm together with its machine; either can be None. If both are None, the
-member is only a *place*: the name of a machine that `up` would create, or that an interrupted replacement has recorded.
-`provider.places` is true if a replacement machine gets the name of the old one.
-
-`session.status()` can lack nodes while the managers elect a leader. `session.ask()` waits for the election, and raises
-BootstrapError without a quorum, so some functions call it and then look again.
 """
 
 from __future__ import annotations
@@ -118,6 +111,8 @@ def find_member_or_place(session: Session, word: str) -> Member:
     The cluster's stored record (`provider.control()`) has the names of such machines: `surge` is the old machine of a
     manager that is being replaced, and `enlarged` has the old machines of workers. If a replacement keeps the name, the
     instance ID of the old machine finds the new one.
+
+    A place is the name of a machine that `up` would create, or that an interrupted replacement has recorded.
     """
     try:
         return find_member(session, word)

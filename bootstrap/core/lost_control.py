@@ -1,7 +1,5 @@
-"""Detect that the control object of a cluster on a cloud was deleted, and find the managers' copy.
-
-The control object is the JSON document in the cluster's bucket that has the swarm's identity and settings. Each manager
-keeps a copy on its disk, from which `bootstrap recover` restores it.
+"""Detect that a cloud cluster's control object was deleted, and find the copy that each manager keeps on its disk for
+`bootstrap recover`.
 """
 
 from __future__ import annotations

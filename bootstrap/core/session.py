@@ -1,15 +1,7 @@
-"""`Session`, the facade through which commands plan, apply, wait, read the status and lock one cluster.
+"""`Session`, through which commands plan, apply, wait, read the status and lock one cluster.
 
-A session combines the inventory (`cluster`) with the `provider` of its machines; for the machines themselves, callers
-use `Session.provider` directly. `up` typically takes `locked`, makes a plan, calls `apply`, and then a `wait_` method.
-`apply` and the waits return iterators of progress events, which the caller must consume.
-
-- A *run* is one execution of a command. The *audit trail* is the cluster's log of the runs.
-- The *control object* is the stored JSON document with the cluster's identity and settings.
-- The *agent* is bootstrap's program on each node. A `View` is the swarm's state as one manager's agent reports it,
-  and a `Silence` takes its place if no manager responds with a quorum.
-- A `Status` is the document that `bootstrap status` prints. A `Survey` is a Status with the data it was made from.
-- Within `one_pass(provider)`, each of a cloud's lists is read only once.
+`up` takes `locked`, makes a plan, calls `apply`, and then waits. For the machines themselves, callers use
+`Session.provider`.
 """
 
 from __future__ import annotations

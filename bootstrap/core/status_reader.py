@@ -1,16 +1,4 @@
-"""Read the status of a cluster from its provider and a manager, for commands and for each poll of a wait.
-
-A `Survey` is one reading: the status `document` together with the data from which it was built. `_survey` takes it:
-
-1. Read the control object (the stored document that identifies the swarm, or None), and list the machines.
-2. Ask a manager for the state of the swarm. The result is a `View`, or a `Silence` if none responds with a quorum.
-3. Compare both with the inventory. "Drift" is the plan of the stacks and networks that differ from it.
-4. Build the document, and add the checks of features such as backups. Those of `When.ALWAYS` run for every reading,
-   those of `When.REPORT` only in `survey`, and those of `When.REQUEST` only in `with_log_notes`.
-
-A *wait* is a loop in which a command such as `up` polls the status until it has no problems. It reads `for_wait`, which
-leaves out the problems that must not block the command.
-"""
+"""Read the status of a cluster from its provider and a manager, for commands and for each poll of a wait."""
 
 from __future__ import annotations
 
@@ -87,7 +75,9 @@ class StatusReader:
             return self._survey(unlisted, for_wait=True)
 
     def _survey(self, unlisted: Collection[str], doubted: Collection[str] = (), *, for_wait: bool = False) -> Survey:
-        """Take one reading, in the module's four steps. `doubted` is as in `survey`.
+        """Read the control object, the machines and the swarm, and build the status from them.
+
+        `doubted` is as in `survey`.
 
         Callers open two contexts first. In `one_pass`, each of a cloud's lists is read only once. In `partial_lists`, a
         zone that the provider cannot list is added to `unlisted`; its machines are inferred from the swarm's nodes.

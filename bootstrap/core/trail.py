@@ -1,8 +1,4 @@
-"""Write and read the audit trail: the list of events in the cluster's store that `bootstrap events` prints.
-
-A *run* is a command that holds the cluster's lock. `recorded` writes an event for its start and for its end. For a step
-without the lock, `noted` writes only the end. Each event has the cluster's *epoch*, a number that increases whenever
-the swarm is created or recovered.
+"""Write and read the audit trail.
 
 An `up` that changes nothing records nothing, since a scheduled one would push all other events out of the trail.
 """

@@ -1,11 +1,5 @@
-"""The checks of `status` for what a cloud does by itself: the health checks of load balancers, and background work.
-
-Each `check_` function returns a `FeatureHealth` with *problems*, which make the cluster unhealthy, and *notes*, which
-do not. Both have a code, a hostname or None, a message and a fix. `facts` is all that is known about the cluster.
-
-A `Target` is a machine in a target `group` of a load balancer, with its `state` there. A `Setback` is work of the cloud
-that has failed or is blocked. Its `work` says which: a snapshot, scaling, a disk, a lifecycle hook of another tool
-("hook"), or the protection of machines from a scale-in ("protection").
+"""The checks of `status` for what a cloud does by itself: the health checks of load balancers, and background work such
+as snapshots and scaling.
 """
 
 from __future__ import annotations

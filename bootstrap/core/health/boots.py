@@ -1,6 +1,5 @@
-"""Read which step of a machine's boot has failed from its console, and that step's last lines from the machine itself.
-
-`find_running_hooks` names the nodes whose last step, the post-join hooks, has no outcome yet.
+"""Find the machines whose boot has failed or is unfinished. The console shows the failed step, and the machine itself
+has that step's last lines.
 """
 
 from __future__ import annotations

@@ -1,11 +1,4 @@
-"""Add the health of the cluster's features, such as disks, HTTPS, logs and backups, to its status.
-
-FEATURES lists the checks. The status reader calls `add_features` once for each kind of `When` that it needs.
-
-A check gets the `facts`: the inventory, the nodes with their reports, and the status so far (`facts.document`). It
-returns `FeatureHealth(problems, notes, document)`. Problems make the cluster unhealthy, and notes are only remarks. The
-optional document is the feature's own section of the status.
-"""
+"""Add the health of the cluster's features to its status. FEATURES lists their checks."""
 
 from __future__ import annotations
 

@@ -1,8 +1,5 @@
-"""The part of `status` about the boot images of a cloud's pools: their age, and whether machines can start from them.
-
-A pool has one image in its template, for new machines; its existing machines can have others. An image is *withdrawn*
-if no machine can start from it any more. A `Problem` makes the cluster unhealthy, and a `Note` does not. Both take
-(code, hostname or None, message, fix).
+"""The part of `status` about the boot images of a cloud's pools: their age, and whether machines can still start from
+them.
 """
 
 from __future__ import annotations

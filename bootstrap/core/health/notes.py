@@ -1,15 +1,4 @@
-"""Find the *notes* of `bootstrap status`: remarks that, unlike problems, leave the cluster healthy.
-
-A `Note` takes a code, a hostname (None for the whole cluster), a message, a fix, and optionally a `Passing`, which says
-that its cause may end without the user. The functions read these parts of `facts`:
-
-- `cluster`: the inventory.
-- `document`: the status so far, and `nodes`, its list of nodes.
-- `view`: a manager's report of the swarm, or a `Silence` if no manager responds with a quorum.
-- `control`: the cluster's stored record, or None. NO_CONTROL is an empty record. Its `phase` is FORMED once the swarm
-  exists.
-- `command(...)` and `up` are command lines for a fix, and `wait` is the advice to wait.
-"""
+"""Find the notes of `bootstrap status`."""
 
 from __future__ import annotations
 

@@ -1,22 +1,6 @@
-"""Add the services, their tasks and the reserved resources to the status document, and find each service's state.
+"""Add the services, their tasks and the reserved resources to the status, and find each service's state.
 
-This takes another call to a manager, so only `up` and the commands that show services do it. They start from a
-`Survey`, which is one reading of the cluster: its `document` is the status so far, and its `view` is a `View` if a
-manager has responded. `read_workload` asks that manager, and `with_services` adds the answer to the document. `facts`
-bundles the survey with the inventory (`cluster`) for the health checks.
-
-The answer is a `Workload`, with a `ServiceSummary` for each service. This module relies on these keys of a summary:
-
-- `placed`: [node ID, image, state, count] of the service's tasks. The image is "" if it is the service's.
-- `holds`: by node ID, the billionths of a CPU and the bytes that the tasks reserve. `reserved` is the need of one task.
-- `waiting`: how many tasks have no node. `unplaced` then has their requirements, such as constraints.
-- `suited`: the IDs of the nodes that meet the service's constraints.
-- `late` is set if tasks are missing, `rollout` during an update, and `piled` if all replicas run in one zone.
-
-A `Problem` or `Note` is (code, node, message, fix, passing); only a problem makes the cluster unhealthy. `passing` is
-its grace period: it says for how many seconds (`left`) the problem may still end by itself. `grace(limit, *ages)`
-returns such a period, which ends `limit` seconds after the latest of some events. `advise` turns a problem into its
-entry in the status, which advises waiting during that time, and shows the `fix` afterwards.
+This takes another call to a manager, so only `up` and the commands that show services do it.
 """
 
 from __future__ import annotations

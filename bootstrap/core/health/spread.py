@@ -1,8 +1,4 @@
 """The notes of `status` about where tasks run: rescheduling, new machines that stay empty, and replicas in one place.
-
-A `Note` is a remark that leaves the cluster healthy. It has a code, a hostname or None, a message and a fix. `facts` is
-all that is known about the cluster. `facts.view` is a manager's report of the swarm, and is only a `View` if a manager
-responds. `facts.control` is the cluster's stored state. `facts.command` and `facts.up` return commands for the user.
 """
 
 from __future__ import annotations

@@ -1,10 +1,5 @@
-"""Build the document that `bootstrap status` prints (docs/reference/json.md).
-
-core/status_reader.py collects the inputs and calls `status_document`, which applies the health rules to them. It may
-then call `add_causes`, which asks the machines of nodes that are down why they are not in the swarm.
-
-`InventoryFacts` bundles the inputs for the rules. A rule yields a `Problem`, and `advise` turns that into an entry of
-the document, whose `fix` is either the cure or the advice to wait.
+"""Build the document that `bootstrap status` prints (docs/reference/json.md), by applying the health rules to what
+core/status_reader.py has collected.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
-"""Pass a node's availability (`drain` or `pause`) that a person has set on to the machine that replaces it.
+"""Pass an availability (`drain` or `pause`) that a person has set on to the node's successor.
 
-`replace` and `roll` call `keep_availability` before they delete machines. A `Member` is such a machine (`instance`)
-with its swarm `node`; either can be None.
-
-The availability is stored in the *control object*, the cluster's JSON document outside the swarm. The swarm's leader
-applies it from there to the new node, even if this command is killed. `place` is the hostname or pool of that node:
-
-    "held": {ID of the old machine: {"place": "web", "availability": "drain"}}
+It is stored under `held` in the control object, so the leader applies it even if this command is killed.
 """
 
 from __future__ import annotations

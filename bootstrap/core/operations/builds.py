@@ -1,10 +1,4 @@
-"""The first step of `up`: build the images of all stacks. Nothing is pushed, and the cluster is only read.
-
-A `Target` is one image to build: its `build` (services, platforms and options) and its `repository`. A `Push` is a
-built target with its tag; `up` pushes it after the confirmation. The image of a stack without a `registry` is copied to
-the nodes instead (`is_copied`). `running` has by service the image that it runs now, and one that `rollback` has
-withdrawn. If the new image equals one of these, it gets that name, so that a plan recognizes it.
-"""
+"""Build the images of all stacks, as the first step of `up`. Nothing is pushed, and the cluster is only read."""
 
 from __future__ import annotations
 
@@ -30,6 +24,7 @@ from bootstrap.model.repositories import list_targets, slugify, strip_version
 from bootstrap.providers.base import KnowsArchitectures
 from bootstrap.swarm.view import View
 
+# By service: the image that it runs now, and one that `rollback` has withdrawn.
 _Running = Mapping[str, Sequence[str]]
 _MAX_TAG_LENGTH = 128
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v7"}  # names of the kernel and of images
@@ -168,7 +163,10 @@ def _choose_tag(cluster: Cluster, target: Target) -> str:
 
 
 def _find_unchanged(builder: Builder, push: Push, running: _Running) -> str:
-    """Return the running image that equals the new one, or ""."""
+    """Return the running image that equals the new one, or "".
+
+    The new image then gets that name, so that a plan recognizes it.
+    """
     repository = push.target.repository
     images = [image for image in _list_running(push.target, running) if strip_version(image) == repository]
     if is_copied(push.image):

@@ -1,16 +1,6 @@
 """The command line's part in backing up, listing, testing and restoring volumes and databases.
 
-This module sends a request to a manager and follows its progress. The leader does the work, and continues if this
-process ends. An *item* is an entry of `backup.data` in the inventory, and a *snapshot* is one backup of an item in
-restic's repository. A *run* is a request that the leader carries out. A *restore test* loads a dump into a throwaway
-server.
-
-A `Listing` has the repository's `snapshots`, oldest first, and the `uid` of this cluster. A snapshot has the `name` and
-`kind` of its item, the `uid` of the cluster that made it, and a `state`: GOOD, one of DOUBTFUL (small or suspect, so
-that a person must decide), SAVED (the data as it was before a restore) or INCOMPLETE.
-
-A `BackupsReport` is a manager's report: the settings that the cluster has (`summary`), the state of its `items`, and
-`missing`. That lists the items that an unfinished `up --restore` has yet to restore, and is None without one.
+It sends a request to a manager and follows the progress. The leader does the work, and continues if this process ends.
 """
 
 from __future__ import annotations

@@ -1,6 +1,5 @@
-"""Save a database's dump, or files of a volume, from a backup onto this machine (`--download`).
-
-The restic on this machine reads the repository, so no running cluster is needed.
+"""Download a database's dump, or files of a volume, from a backup. This machine's restic reads the repository, so no
+running cluster is needed.
 """
 
 from __future__ import annotations

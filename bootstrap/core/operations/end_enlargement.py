@@ -1,15 +1,7 @@
-"""Shrink a worker pool back to its earlier size after machines were replaced.
+"""Shrink an enlarged pool to its earlier size, after a replacement or when `up` ends an interrupted one.
 
-To replace workers without losing capacity, a pool first gets one additional machine for each of them. The pool's
-`record` in the cluster's shared state has its earlier `size`. The *surplus* is the number of machines by which the pool
-must still shrink. `up` also ends interrupted replacements in this way. There are two kinds of providers:
-
-- On a cloud, a group creates and names the machines. The additional machines stay as the successors of the old ones.
-- If `provider.places` is true, machines are numbered, and a successor gets the name of the old machine. The additional
-  machines only run the tasks in between, and are deleted at the end.
-
-`provider.leave` marks a machine for deletion, which gives it the state `terminating`; the next plan deletes it.
-`plan_pool` returns what `up` would change in one pool, and `plan_for` selects the changes to the named machines.
+On a cloud, the additional machines stay as the successors. Where successors get the old names, the additional machines
+are deleted.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
 """Upgrade the engine of one running host: download, suspend the node, install, reboot if wanted, and activate it.
 
-To "suspend" a node is to drain it and to give it a label that says why. The label stays until the node is activated,
-so that the next run finds an interrupted upgrade. Suspending a manager also waits until the other managers are stable,
-so it is repeated before each risky step.
-
-`session.ask()` returns the swarm's present state from a manager, whose agent drains and activates the node. `reach`
-names a point at which tests interrupt a run.
+A suspended node is drained and has a label, by which the next run finds an interrupted upgrade.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
 """Enlarge a pool before workers are replaced, so that their tasks have room and are not interrupted.
 
-The caller then removes the old machines and calls `end_enlargement`, which gives the pool its earlier size again.
-
-A run can be killed at any point, so `write_record` saves the progress in the cluster's shared state, as an
-`Enlargement` for each pool. That record has the pool's earlier `size`, the old `machines` as hostnames by ID, the IDs
-of all machines that were `known` before, and a digest of the pool's `settings`. Any machine of the pool that is not
-`known` is "additional". The key `leaving` is added once the pool has grown; later it lists the machines by which the
-pool shrinks again. `reach` names a point at which tests interrupt a run.
+The caller then removes the old machines and calls `end_enlargement`.
 """
 
 from __future__ import annotations

@@ -1,22 +1,11 @@
-"""The record of a pool that is enlarged while workers are replaced. With it, the next run continues a killed one.
+"""Keep the record of an enlarged pool, with which the next run continues a killed one.
 
-The control object, the cluster's stored record, has an `Enlargement` for each such pool under `enlarged`:
+The record's `leaving` goes through four states:
 
-- `size`: the size to which the pool returns.
-- `machines`: the old machines, as hostnames by ID. The pool gains one machine for each.
-- `known`: the IDs of all machines that the pool had before. Any other one is "additional".
-- `leaving`: the IDs of the machines by which the pool shrinks again.
-
-A record goes through these states, and is then deleted:
-
-1. `leaving` is missing: the run is about to enlarge the pool, so it is unknown whether the pool has grown.
-2. It is empty: the pool has grown, and no machine has been chosen to leave.
-3. It has IDs, only on a cloud: those of old machines if the replacement proceeds, those of additional ones if it is
-   undone. Each ID is written before its machine is marked for deletion (the state `terminating`), which reduces the
-   pool's size by one.
-4. It is missing again: `shrink_pool` is about to set the size, so it is unknown whether the pool has shrunk.
-
-In states 1 and 4, `count_surplus` prefers a pool that stays too large to one that shrinks twice.
+1. Missing: the pool is about to grow, and may have grown.
+2. Empty: it has grown.
+3. With IDs, only on a cloud: these machines leave.
+4. Missing again: `shrink_pool` is about to set the size, and may have done so.
 """
 
 from __future__ import annotations
@@ -85,6 +74,8 @@ def record_leaving(session: Session, pool: str, machines: Sequence[Instance]) ->
 
     Call it before they are marked for deletion. Otherwise, after a run that is killed in between, the next one would
     not know that the pool has shrunk, and would shrink it again.
+
+    They are old machines if the replacement proceeds, and additional ones if it is undone.
     """
     record = read_enlarged(session).get(pool)
     chosen = {machine.id for machine in machines if machine.state != "terminating"}
@@ -97,6 +88,8 @@ def count_surplus(session: Session, pool: str, record: Enlargement, size: int) -
 
     That is the number of machines that the enlargement has added, less those that have left. The size alone does not
     show it, because an autoscaler may have added machines, which must stay.
+
+    In states 1 and 4, a pool that stays too large is preferred to one that shrinks twice.
     """
     added = len(record["machines"])
     wanted = session.cluster.pool(pool)

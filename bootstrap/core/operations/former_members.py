@@ -1,14 +1,4 @@
-"""Describe each manager of a swarm that has lost its quorum, and judge whether it can vote again.
-
-`control` is the cluster's shared document, which can be read without a quorum. It lists the last managers in
-`managers`, and by instance in `seats` (the machines that may join as managers; a seat is `lost` if its machine has lost
-the swarm's data). Its phase is FORMED, or RECOVERING after an interrupted recovery. In that case, the only entry of
-`managers` is the manager that was chosen to continue the swarm.
-
-`seen` is a manager's answer, or {} if it does not respond. In it, `state` is the swarm state of the engine, or `down`
-or `slow`. `has_log` says whether the manager has a raft log. `aside` describes the log that it has set aside because
-the swarm was recovered without it, or is None.
-"""
+"""Describe each manager of a swarm that has lost its quorum, and judge whether it can vote again."""
 
 from __future__ import annotations
 
@@ -30,6 +20,9 @@ def describe_loss(session: Session, control: Control, look: Look, given_up: Coll
 
     `look` has the managers' machines, and by hostname the agents and answers of those that respond. `given_up` are the
     hostnames that the user has declared lost.
+
+    After an interrupted recovery, the control object's phase is RECOVERING, and its only entry of `managers` is the
+    manager that was chosen.
     """
     machines = {machine.id: machine for machine in look.machines}
     members = []

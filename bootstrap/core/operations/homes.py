@@ -1,13 +1,6 @@
 """Protect the data of services when a command takes machines out of service.
 
-A volume's *home* is the machine or disk that has its data, and at which its services must run. Before it acts, a
-command calls one of the `guard_...` functions, which raise if data would be lost. Afterwards it calls `rehome`.
-
-The check itself is `judge_step`, the *guard*. It gets a `DataSurvey` (what is known about the volumes) and a `Step`,
-whose `machines` is {instance ID: `Fate`}: what happens to the data on each affected machine. The `describe_...`
-functions return the `Step` of a smaller pool or of a plan. The verdict has `refusals` for data that would be lost,
-`notes` for the user, and the volumes that may be deleted because they are `empty`. The session remembers those in
-`empty_places`, until `rehome` has given them a new home.
+The command first calls a `guard_...` function, which raises if data would be lost. Afterwards it calls `rehome`.
 """
 
 from __future__ import annotations

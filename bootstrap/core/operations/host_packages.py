@@ -1,8 +1,5 @@
-"""Run the script that upgrades a host's engine, and parse what it prints.
-
-The script is templates/userdata/upgrade.sh.j2. Its steps are `look`, `fetch` (download the packages) and `install`.
-`look` prints Docker's version and the packages that would change. It adds a line `ours` if bootstrap installed the
-engine, `interrupted` if an installation did not end, and `reboot` if the host needs one.
+"""Run the script that upgrades a host's engine (templates/userdata/upgrade.sh.j2), and parse what it prints. Its steps
+are `look`, `fetch` and `install`.
 """
 
 from __future__ import annotations
@@ -45,6 +42,9 @@ def read_engine(printed: str, version: str | None, *, reboot: bool) -> HostEngin
 
     `version` is the wanted version, or None for the newest one in the host's package sources. With `reboot`, a pending
     reboot is a reason for an upgrade too.
+
+    The output has Docker's version and the packages that would change. It has a line `ours` if bootstrap installed the
+    engine, `interrupted` if an installation did not end, and `reboot` if the host needs one.
     """
     lines = printed.splitlines()
     match = re.search(r"^Docker version (\d[\d.]*)", printed, re.MULTILINE)

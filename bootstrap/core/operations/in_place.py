@@ -1,13 +1,6 @@
 """Upgrade the Docker engines of running hosts through their packages, without replacing the machines.
 
-The command `roll` first calls `complete`. Then it upgrades a few hosts at a time; such a list of hosts is a `Step`. For
-each step, it calls `find`, `check` and `renew`, in this order: `find` reads the engines that the other two use.
-
-An `OutdatedMember` is a host: its swarm `node`, its machine (`instance`), and `why` it needs an upgrade. `pool` limits
-the work to one pool; None means all. `parallel` limits the changes that are applied at the same time.
-
-During its upgrade, a node is "suspended": it is drained and has a label that says why. That label is the only record of
-the progress: a node that still has the label has `begun` its upgrade, and the next run completes it.
+The label of a suspended node (see engine_upgrade.py) is the only record of the progress.
 """
 
 from __future__ import annotations
@@ -38,7 +31,11 @@ MAX_PARALLEL = 8
 
 
 class InPlace:
-    """Upgrades running hosts. `explicit` includes engines that bootstrap did not install; `reboot` reboots the hosts."""
+    """Upgrades running hosts. `explicit` includes engines that bootstrap did not install; `reboot` reboots the hosts.
+
+    `roll` first calls `complete`. For each step, it then calls `find`, `check` and `renew`, in this order, because
+    `find` reads the engines that the other two use.
+    """
 
     doing = "upgrading"  # the verb in the messages of `roll`
 

@@ -1,13 +1,4 @@
-"""The data of a lost quorum, and the choice of the *survivor*: the manager from whose raft log `recover` continues.
-
-lost_quorum.py asks the managers, and returns a `Loss`. `seen` is a manager's answer, with these keys:
-
-- `has_log`: whether it has a raft log.
-- `log`: the `term` and `index` at which that log ends, when it was last `written`, and until when the manager had a
-  leader (`led`). Each key can be missing.
-- `quorum`: whether the manager could commit a write.
-- `recovery`: set while the manager recovers the swarm.
-"""
+"""The description of a lost quorum, and the choice of the survivor."""
 
 from __future__ import annotations
 

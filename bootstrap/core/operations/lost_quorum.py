@@ -1,15 +1,6 @@
-"""The check before `bootstrap recover`: prove that the managers cannot regain a quorum, and find the survivors.
+"""Before `bootstrap recover`, prove that the managers cannot regain a quorum, and find the survivors.
 
-Nothing is changed. A recovery beside a working quorum would split the swarm, so every doubt is an error. A *survivor*
-is a manager from whose raft log the swarm can be continued. `control` is the cluster's stored record; its `phase` is
-FORMED normally, and RECOVERING after an interrupted recovery.
-
-A `Look` is the result of asking every manager once. It has the managers' `machines`, and by hostname the `agents` and
-`answers` of those that respond. In an answer (`seen`), `quorum` says whether the manager could commit a write,
-`recovery` is set while it recovers the swarm, and `beats` are the heartbeats of all managers in the cluster's store.
-
-The resulting `Loss` has the former managers as `members`. A member `returns` if it can vote, now or after a fault has
-ended, and it `has_position` if it has reported where its raft log ends.
+Nothing is changed. A recovery beside a working quorum would split the swarm, so every doubt is an error.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Ask every manager what it still has of the swarm. This works without a quorum, and changes nothing.
-
-lost_quorum.py uses the answers to find out whether the quorum is lost, and which managers have survived. A manager's
-answer, `Remains`, has its node ID, its engine's swarm state, whether it has a quorum, and how recent its raft log is.
-An `Agent` runs commands of bootstrap's node program on one machine, whose hostname is its `where`.
-"""
+"""Ask every manager what it still has of the swarm. This works without a quorum, and changes nothing."""
 
 from __future__ import annotations
 

@@ -1,10 +1,5 @@
-"""For `roll --new-image`: which templates and machines lack the present image of their family.
-
-A family is a series of OS images, and its newest one is the *present* image. A pool's template decides which image new
-machines get. A pool's *reserve* is its stopped spare machines, which start first when it grows. `provider.used_images`
-returns for each pool the image of its `template`, and the images of its `machines` by hostname.
-
-"The guard" is `judge_step`, which returns *refusals*: errors that say why a step would lose data.
+"""For `roll --new-image`, find the templates and machines that lack the present image: the newest one of their family
+of OS images.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
 """Detect that the inventory has changed a pool since an interrupted replacement enlarged it.
 
-To replace workers without losing capacity, bootstrap *enlarges* their pool by additional machines, and keeps a record
-of that in the cluster's shared state. At the end, it shrinks the pool and applies the inventory's settings to it. If
-the inventory was edited between an interruption and the next run, that would apply unconfirmed changes.
-
-So the record has a digest of the pool's settings under `settings`.
+Shrinking the pool applies the inventory's settings, so it would apply changes that nobody has confirmed.
 """
 
 from __future__ import annotations

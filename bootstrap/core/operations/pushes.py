@@ -1,8 +1,4 @@
-"""Push the images that `up` builds once the user has confirmed the plan, and check that the nodes may pull them.
-
-A stack's `pushes` are the images that still have to be pushed, and `built` has the image of each service with a build.
-Nodes log in to a registry with a password, or with their cloud *identity*: an IAM role or a service account.
-"""
+"""Push the images that `up` has built once the user has confirmed the plan, and check that the nodes may pull them."""
 
 from __future__ import annotations
 

@@ -1,21 +1,6 @@
-"""Restore a lost quorum on a surviving manager, for `bootstrap recover`, after lost_quorum.py has proved the loss.
+"""Restore a lost quorum on a survivor, after lost_quorum.py has proved the loss.
 
-`restore_quorum` takes these steps. Their order ensures that there are never two swarms:
-
-1. The chosen manager records the recovery in the control object (the cluster's record outside the swarm), whose phase
-   becomes RECOVERING. If the inventory lists existing hosts (`cluster.by_hosts`), the swarm itself stores that object,
-   so the recovery is only noted on the manager's disk.
-2. The other managers are "fenced": their engines are stopped, so that they cannot form a second quorum. The machines of
-   managers that a person has declared lost (`given_up`) are deleted.
-3. The chosen manager forces a new raft cluster from its log, with itself as the only manager.
-4. The other managers are released. They get the new `epoch` (a number that increases with each recovery) and the
-   `removed` node IDs, and so join as new nodes.
-5. Missing managers are added, the join tokens are rotated, and the recovery is ended.
-
-A `Loss` has the former managers as `members`, and by hostname the `agents` of those that respond. A member's `seen` is
-its agent's answer, or {} if it does not respond. After an interrupted run, `loss.begun` is the node ID of the manager
-that the run chose, and `loss.resumes` says that this manager already has a quorum. `reach` names a point at which tests
-interrupt the run.
+The order of the steps in `restore_quorum` ensures that there are never two swarms.
 """
 
 from __future__ import annotations
@@ -71,7 +56,13 @@ def check_unlock_key(agent: Agent, key: Secret | None, data: Recover) -> None:
 def restore_quorum(
     session: Session, loss: Loss, chosen: FormerMember, key: Secret | None = None, *, parallel: int
 ) -> Iterator[Event]:
-    """Continue the swarm from the chosen manager's raft log, in the five steps above, and yield progress events.
+    """Continue the swarm from the chosen manager's raft log, and yield progress events.
+
+    1. The chosen manager records the recovery in the control object, or on `ssh` only on its disk.
+    2. The other managers are fenced: their engines are stopped. The machines of those that were given up are deleted.
+    3. The chosen manager forces a new raft cluster from its log, with itself as the only manager.
+    4. The other managers are released, and join as new nodes.
+    5. Missing managers are added, the join tokens are rotated, and the recovery is ended.
 
     After an interruption, a new run continues. `key` is the unlock key of an autolocked swarm; None uses a stored key.
     """

@@ -1,11 +1,4 @@
-"""Add the missing managers after `bootstrap recover` has left the swarm with a single one.
-
-A `Loss` describes the lost quorum. Its `members` are the former managers; a member's `seen` is its agent's answer,
-which is empty if it does not respond. `loss.begun` or `loss.resumes` is set if an earlier `recover` was interrupted.
-
-In a plan, a resource of the kind `host` is a machine. A machine that is *marked* for deletion has the state
-`terminating`, and never joins. `repeat_while_leaderless` retries a call while the swarm may be electing its leader.
-"""
+"""Add the missing managers after `bootstrap recover` has left the swarm with a single one."""
 
 from __future__ import annotations
 

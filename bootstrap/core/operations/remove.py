@@ -1,15 +1,7 @@
-"""Remove a machine and its swarm node for good, for `bootstrap remove`. Its pool shrinks if the inventory allows it.
+"""Remove a machine and its node, for `remove` and `replace`.
 
-`remove_machines`, which `replace` uses too, has the sequence:
-
-1. `provider.leave` marks the machine for deletion, which gives it the state `terminating`. The mark outlasts an
-   interruption, so a new run continues.
-2. `session.plan_up` computes the plan of `up`, which removes the node of a marked machine and deletes the machine.
-3. Only the part of that plan that concerns this machine is applied.
-
-`session.ask` returns the swarm's state from a manager. It waits for an election, and raises BootstrapError without a
-quorum. The functions that yield events do their work while the caller reads these events, which show the progress.
-`parallel` is the number of changes that may be applied at the same time.
+The machine is first marked for deletion, which outlasts an interruption. Then the part of the plan of `up` that
+concerns it is applied.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
-"""The interface through which `roll` finds and renews outdated machines, and the implementation that replaces them.
-
-A machine is outdated if a new one would be created differently. An `OutdatedMember` is such a machine (`instance`) with
-its swarm `node`, and a `Step` is a list of members that are renewed at the same time. The other implementation is
-`InPlace`, which upgrades the engines of running hosts.
+"""The interface through which `roll` finds and renews outdated machines, and the implementation that replaces them. The
+other one is in in_place.py.
 """
 
 from __future__ import annotations

@@ -1,29 +1,7 @@
-"""Replace a `Member`, which is a machine (`instance`) with its `node`, with a new machine. Either part may be None.
+"""Replace machines with new ones. After an interruption, the next run continues.
 
-`replace` chooses the sequence:
-
-- A working manager: add a manager, remove the old one, and return to the number in the inventory.
-- Workers with tasks: enlarge their pool, remove them, and give the pool its size back.
-- Any other member: remove it, then wait for its new machine, the *successor*.
-
-In the first case, `replacing` describes the old manager as {"instance", "hostname", "zone", "since"}; otherwise it is
-None. `session.plan_replacing(replacing)` returns the plan of `up` with one more manager in that zone. Applying it
-stores `replacing` as `surge` in the control object, the cluster's stored record. The enlargement of a pool is recorded
-too, so the next run continues after an interruption.
-
-If `provider.places` is true, a plan creates the new machine, with the name of the old one. Otherwise a cloud's group
-creates and names it.
-
-The imported steps:
-
-- `plan_for`, `manager_changes` and `plan_end` reduce a plan to some hosts or the managers; `apply_single` applies it.
-- `remove_machines` marks machines as `terminating`, and then applies a plan. It takes a function that returns the plan,
-  because the plan contains the deletions only after the marking. With `shrink`, the group does not replace them.
-- `wait_for_machines` waits until hosts are in service. It takes a function that returns their hostnames at each poll.
-  `grouped(pool, count, besides)` returns such a function for at least `count` machines whose IDs are not in `besides`.
-
-The steps are generators, which work while the caller reads their events. `parallel` limits how many changes are applied
-at a time. `reach` names a point at which tests interrupt a run.
+A working manager first gets an additional manager, and workers with tasks get an enlarged pool. Any other machine is
+removed before its successor starts.
 """
 
 from __future__ import annotations
@@ -150,7 +128,11 @@ def _have_successors(session: Session, machines: Sequence[Instance]) -> bool:
 def _replace_manager(
     session: Session, member: Member, replacing: Replacement, parallel: int, *, leader_stays: bool
 ) -> ReplaceEvents:
-    """Add a manager, replace the old one, then remove the additional one: there is a majority at every moment."""
+    """Add a manager, replace the old one, then remove the additional one: there is a majority at every moment.
+
+    `replacing` describes the old manager. Applying a plan that was made with it stores it as `surge` in the control
+    object.
+    """
     yield from _add_manager(session, member, replacing, parallel)
     others = [name for name in list_wanted_managers(session, replacing) if name != member.name]
     # The additional manager must have joined raft before the old one leaves.

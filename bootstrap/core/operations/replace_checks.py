@@ -1,8 +1,4 @@
-"""The checks of `bootstrap replace`: refuse before a machine is deleted for which no successor could start or join.
-
-Nothing is changed here. A `Member` is a machine (`instance`, None if it is gone) with its node. `control` is the
-cluster's shared document: `surge` is the manager that is being replaced, if any, and `reconcile` is false while the
-leader's automatic upkeep is paused.
+"""Refuse a replacement before it deletes a machine for which no successor could start or join. Nothing is changed here.
 """
 
 from __future__ import annotations

@@ -1,12 +1,5 @@
-"""Build the partial plans with which replace.py replaces a node. Nothing is changed here.
-
-A plan is a list of changes to resources. A resource of the kind `host` is a machine, and the resource of the kind
-`control` is the cluster's shared record. Each step of a replacement applies only a part of what `up` would do.
-
-A working manager is replaced by adding a manager first, and removing the old one afterwards. `replacing` describes that
-old manager, and is recorded in `control`; it is None if no manager is added. `session.plan_replacing(replacing)`
-returns the plan of `up`, with the additional manager unless `replacing` is None. A `Member` is a machine with its swarm
-node.
+"""Build the plans for the steps of replace.py, each of which applies only a part of what `up` would do. Nothing is
+changed here.
 """
 
 from __future__ import annotations

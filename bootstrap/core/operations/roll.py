@@ -1,11 +1,7 @@
-"""The command `roll`: renew outdated machines, which differ from what a new machine would be, a few at a time.
+"""Renew outdated machines, a few at a time.
 
-A `Renewer` finds these machines, and either replaces them or upgrades their engines. A `Step` has the machines that are
-renewed together.
-
-`plan_roll` returns the steps that the user is asked to confirm. `roll` then chooses each step again, because the leader
-and the health can change. There is no record of the progress, because machines that were renewed are not outdated any
-more. `reach` only marks a point at which tests can interrupt the command.
+Each step is chosen anew, because the leader and the health can change. The progress needs no record, since renewed
+machines are no longer outdated.
 """
 
 from __future__ import annotations

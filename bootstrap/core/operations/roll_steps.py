@@ -1,6 +1,4 @@
 """The order in which `roll` renews machines: one first, then the managers one at a time, then the workers in batches.
-
-A `Member` is a machine (`instance`) with its `node`. It `works` if the machine is not stopped and the node responds.
 """
 
 from __future__ import annotations

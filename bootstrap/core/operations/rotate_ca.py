@@ -1,8 +1,4 @@
-"""Rotate the swarm's root CA. The swarm waits until every node has a certificate of the new one.
-
-A manager reports the state as a `CaRotation`: whether the swarm is `rotating`, the number of `nodes`, and the `id` and
-`state` of those that are `late`, which means that they do not use the new CA yet.
-"""
+"""Rotate the swarm's root CA. The swarm waits until every node has a certificate of the new one."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
-"""Rotate the swarm's join tokens, for `bootstrap rotate-tokens`.
+"""Rotate the swarm's join tokens through a manager.
 
-Normally the command calls a manager. A scheduled job may lack the cloud permissions to reach one. It then leaves a
-request in the cluster's bucket, and polls the *control object*, the cluster's shared JSON document, for the leader's
-answer.
+A scheduled job may lack the permission to reach one. It then leaves a request for the leader in the cluster's bucket.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""Decide whether to start new workers (*successors*) before old ones are removed. Nothing is changed here.
-
-To start successors, a command temporarily *enlarges* the pool. It notes that in the control object, the cluster's
-stored record, so that the next run can continue after an interruption: `control["enlarged"][POOL]["machines"]` has the
-old machines as {instance ID: hostname}.
-
-A `Member` is a machine (`instance`) with its `node`, of which either can be None. If `provider.places` is true, a
-successor gets the name of the old machine; otherwise a cloud's instance group creates and names it.
-"""
+"""Decide whether to enlarge a pool, so that new workers start before old ones are removed. Nothing is changed here."""
 
 from __future__ import annotations
 

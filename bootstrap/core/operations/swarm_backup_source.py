@@ -1,12 +1,4 @@
-"""Read the backup of the swarm that `recover --from` names, and check that it is this cluster's newest one.
-
-The *control object* is the cluster's stored state. Its `uid` tells this cluster from earlier ones of the same name, and
-`restoring` names a backup whose restoration was interrupted. Most providers keep it outside the swarm. With a provider
-that is `RestoresControl` (ssh), it is on the managers, and can be lost with them.
-
-An `answers.Backup` describes a backup: its `name`, when it was `created`, and the `cluster`, `uid` and `swarm_id` that
-it belongs to. A name begins with the time, so names sort by age, and ends with the first 8 characters of the UID.
-"""
+"""Read the backup of the swarm that `recover --from` names, and check that it is this cluster's newest one."""
 
 from __future__ import annotations
 
@@ -111,5 +103,8 @@ def _foreign_error(session: Session, described: answers.Backup, source: str, *, 
 
 
 def _is_ours(session: Session, name: str, uid: str) -> bool:
-    """Return whether a backup's name ends with this UID. If the UID was lost with the managers, every name counts."""
+    """Return whether a backup's name ends with this UID. If the UID was lost with the managers, every name counts.
+
+    A name begins with the time, so that names sort by age, and ends with the first 8 characters of the UID.
+    """
     return name.endswith(f"-{uid[:8]}") or (not uid and isinstance(session.provider, RestoresControl))

@@ -1,15 +1,6 @@
-"""Restore the swarm's state from a backup after all managers were lost.
+"""Restore the swarm's state from a backup after all managers were lost. On `ssh`, that includes the control object.
 
 `recover --from` calls `check_loss`, `prepare_hosts`, `find_new_managers` and `restore`, in this order.
-
-The *control object* is the JSON document with the swarm's identity and phase. Its `restoring` names a backup whose
-restoration has begun and not ended. A cloud keeps the control object outside the swarm. On hosts that the inventory
-lists (`by_hosts`), it is stored on the managers and lost with them, so the backup has to restore it too: such a
-provider is a `RestoresControl`.
-
-`backup.described` has the backup's `name`, the time when it was `created`, and the `address` of the manager that made
-it. An `Agent` calls our program on one machine, whose hostname is `where`. With `sends`, the call runs this version of
-the program in place of the installed one.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
 """Before machines behind a load balancer are taken out of service, wait until it sends traffic to the other machines.
-
-A `Target` is a machine (`instance`) in a target `group` of a load balancer. Its `state` is `initial` until the first
-health checks have ended, then `healthy` or `unhealthy`; only healthy targets get traffic. An *entry node* runs the
-cluster's HTTPS proxy. The generators here yield events, which the caller shows as progress.
 """
 
 from __future__ import annotations

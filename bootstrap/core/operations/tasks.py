@@ -1,10 +1,5 @@
-"""Before planned work, name the services that it interrupts. Afterwards, wait for the tasks and spread them.
-
-An `Absence` is a set of nodes that are out of service at the same time. Swarm never moves a running task to a node that
-has returned or is new; to "spread" tasks is to let a manager reschedule some of them there.
-
-`session.ask()` returns a manager's present report of the swarm. The functions that yield events only work while the
-caller reads them.
+"""Before planned work, name the services that it interrupts. Afterwards, wait for the tasks and spread them, because
+swarm never moves a running task to a new or returned node.
 """
 
 from __future__ import annotations

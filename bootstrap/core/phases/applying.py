@@ -1,12 +1,7 @@
 """The phases that apply a confirmed plan, for `up`, `roll` and `scale`. `apply_confirmed` lists them in their order.
 
-Resources "inside the swarm" (networks, stacks, engine settings) are planned by asking a manager. If none responds, as
-on a new cluster, `plan.unknown` is set. A second plan is then made and applied once the machines run. That is also
-needed if the *home* of a volume, the machine that keeps its data, can only be chosen after new machines have joined.
-
-Parallel steps fail with `FailedTogether`: `keys` names the failed resources, and `alone` is true if all changes that do
-not depend on them were still made. `require_possible` raises the errors that it gets, and `refuse_undecided` returns an
-error for each home that is not chosen yet. `reach` marks a point at which tests can stop a run.
+Planning networks, stacks and engine settings needs a manager. So a new cluster gets a second plan once its machines
+run.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""The steps of the command `backup`, with their locks, questions and output.
-
-`back_up_data` backs up volumes and databases. `back_up_swarm` backs up the swarm's own state, for which the engine of
-one manager restarts. `console.follow` runs an operation, which is a generator of progress events, and raises its error.
+"""The phases of `backup`: for volumes and databases, and for the swarm's own state, for which the engine of one manager
+restarts.
 """
 
 from __future__ import annotations

@@ -1,12 +1,5 @@
-"""The interfaces through which the modules of this package read global options, ask questions and print output.
-
-These modules, the *phases*, carry out commands such as `up` and `roll` without importing the command line. `RunConsole`
-in cli/console.py implements `Console`. A *run* is one invocation of a command.
-
-Long work is written as a generator of progress events, and only happens while `follow` consumes that generator:
-
-    console.start_progress()
-    console.follow(wait_for_pools(session))
+"""The interfaces through which phases read global options, ask questions and print, without importing the command line.
+`RunConsole` in cli/console.py implements `Console`.
 """
 
 from __future__ import annotations
@@ -42,7 +35,11 @@ class Progress(Protocol):
 
 
 class Console(Protocol):
-    """The options, questions and output of one run."""
+    """The options, questions and output of one run.
+
+    Long work is written as a generator of progress events, and happens only while `follow` consumes it. A question that
+    only one command needs is passed to its phase as an argument.
+    """
 
     parallel: int  # how many changes are applied at the same time
     lock_timeout: float  # seconds to wait for the cluster's lock

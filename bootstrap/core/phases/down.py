@@ -1,8 +1,4 @@
-"""The steps of `bootstrap down`. After a failure or an interruption, a new run deletes what is left.
-
-`session.apply` returns a generator of events, which deletes the resources while `progress.follow` reads and shows the
-events. `reach` marks a point at which tests can interrupt the run, and otherwise does nothing.
-"""
+"""The phases of `down`. After a failure or an interruption, a new run deletes what is left."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""Warn about the *leftovers* of a first `up` that fails or is interrupted: cloud resources that now cost money.
-
-`console.set_leftovers` stores the warning, which is printed after the error. "" clears it.
-"""
+"""Warn about the leftovers of a first `up` that fails or is interrupted: cloud resources that now cost money."""
 
 from __future__ import annotations
 

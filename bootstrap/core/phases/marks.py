@@ -1,10 +1,5 @@
-"""The phases of `up` that only update the control object, which is the cluster's record outside the swarm. No plan shows them.
-
-Others can add entries to a cloud's resources, such as tags or firewall rules, and `up` must keep those. So the control
-object lists the entries that came from the inventory, under `added`. These lists are the "marks". Only a marked entry
-is removed when the inventory no longer has it.
-
-Each write is preceded by `begin`, which records the run in the audit trail.
+"""The phases of `up` that only update the control object, and that no plan shows: the marks of plan/additions.py, and
+the limits of pools.
 """
 
 from __future__ import annotations

@@ -1,11 +1,5 @@
-"""The steps of `bootstrap move`, which gives the volumes of a service another *home*: the node that has their data.
-
-The command checks the move, asks for confirmation, sends a request to a manager, and waits. The swarm's leader does the
-work, so the move continues if this process ends. The data travels through the repository of the backups.
-
-Services that share volumes form a `Group`, and move together. A `DataSurvey` is what is known about the volumes and
-their machines; its `users` are the services that have data. `session.ask()` returns a manager's report of the swarm.
-The generators here work while `console.follow` reads and shows their events.
+"""The phases of `move`. The leader does the work, so the move continues if this process ends. The data travels through
+the repository of the backups.
 """
 
 from __future__ import annotations

@@ -1,19 +1,7 @@
-"""The steps of `up` that test the network: after hosts have joined, and after stacks were deployed (a *release*).
+"""The phases of `up` that run the network tests of `doctor`, after hosts have joined and after a release. A failure
+ends the run.
 
-The tests are those of `doctor`. `check_new_ports` tests the swarm's ports between hosts, and `ContainerChecks` the
-packets from and to containers. Both return findings, each with the `id` of its check, its `node` and its `result`. A
-failure ends the run.
-
-On the provider `ssh` (`cluster.by_hosts`), a host is *unproven* until it has passed. Each run tests the unproven hosts
-again, and loses no time on the others. The control object (the cluster's stored record) has this state in the key
-`unproven_network` of each host under `machines`:
-
-- Missing: the host has passed.
-- {}: it has had no conclusive test.
-- `what` and `fix`: its last test has failed.
-
-`one_pass` caches the provider's lists within its block. `read_swarm` returns a `View` of the swarm, or a `Silence` if
-no manager responds.
+On `ssh`, a host is unproven until it has passed, and each run tests it again.
 """
 
 from __future__ import annotations

@@ -1,18 +1,6 @@
-"""The phases of `roll --new-image`, which replaces a cloud's machines whose OS image is not the newest of its family.
+"""The phases of `roll --new-image`, which replaces machines whose OS image is not the newest of its family.
 
-The command is meant to run on a schedule, so it refuses to apply any other change of the inventory. The command line
-calls `choose_images`, and then `preview_images` for a dry run or `patch_cluster`. `pool` limits them to one pool, and
-is None for all. The `renewer` finds the outdated machines and templates; a pool's template is the cloud's description
-of its new machines.
-
-A replacement can first add a machine. If a run is interrupted then, the control object (the cluster's stored state)
-still has one of these records, and the next run completes that replacement first:
-
-- `surge`: the manager for which an additional manager was added.
-- `enlarged`: for each pool with additional workers, the `machines` to replace, by ID, and the IDs of all machines that
-  were `known` before the pool grew.
-
-The `guard_*` functions raise if a step would lose data.
+The command is meant to run on a schedule, so it refuses to apply any other change of the inventory.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""Let `backup`, `restore` and `move` update old agents, because they must work where `up` cannot run yet.
-
-Their work needs this version of the agent to be running: the leader's loop carries it out, and relies on the nodes'
-reports. An update restarts only the agent. A `View` is a manager's report of the swarm.
+"""Let `backup`, `restore` and `move` update old agents. These commands need this version's agent, and must work where
+`up` cannot run yet. An update restarts only the agent.
 """
 
 from __future__ import annotations

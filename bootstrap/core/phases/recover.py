@@ -1,12 +1,5 @@
-"""The steps of the command `recover`, with their locks, questions and output. There is one function for each loss:
-
-- `recover_quorum`: the quorum is lost, but at least one manager, a *survivor*, still has the swarm's data.
-- `restore_backup` (`recover --from`): all managers are lost.
-- `recover_control`: the *control object*, the cluster's record in a cloud's bucket, is lost. The managers have copies.
-
-A `Loss` has the former managers, and its `survivors` with the best one first. It `resumes` if an interrupted recovery
-has already continued the swarm, and `is_unclear` if a person must choose the survivor. A survivor is `aside` if it only
-has data from before an earlier recovery. `console.follow` runs an operation, shows its progress and raises its error.
+"""The phases of `recover`. There is a function for each loss: of the quorum (`recover_quorum`), of all managers
+(`restore_backup`), and of the control object (`recover_control`).
 """
 
 from __future__ import annotations

@@ -1,10 +1,5 @@
-"""The steps of `bootstrap remove NODE`: confirm, drain and remove the node, then delete its machine.
-
-A host that the inventory lists (`cluster.by_hosts`, the provider ssh) only leaves the swarm. After an interruption, a
+"""The phases of `remove`. A host on `ssh` only leaves the swarm; other machines are deleted. After an interruption, a
 new run completes the removal.
-
-A `Member` is a swarm `node` together with its machine (`instance`). Either can be None, and both are None if only the
-name and the remains of a partly created or deleted machine are left.
 """
 
 from __future__ import annotations

@@ -1,11 +1,4 @@
-"""The phases that renew outdated machines, for `roll` and `up --roll`.
-
-A machine is *outdated* if a new one would be created differently, for example from another image. A `Renewer` is the
-way to renew it: `NewMachines` replaces the machine, and `InPlace` upgrades its engine. A `Step` is a list of machines
-that are renewed at the same time. `pool` limits the work to one pool; None means all.
-
-`guard_machines(session, instance IDs, fate)` returns a line for each of these machines that has data. It raises
-BootstrapError if that fate, such as DELETED, would lose protected data.
+"""The phases that renew outdated machines, for `roll` and `up --roll`. `pool` limits them to one pool; None means all.
 """
 
 from __future__ import annotations

@@ -1,14 +1,5 @@
-"""The steps of the command `replace`. After an interruption, a new run completes the replacement.
-
-operations/replace.py does the work; this module describes it, asks for confirmation, and reads the result.
-
-A `Member` is a machine (`instance`) with its swarm `node`; either can be None. Its *successor* is the machine that
-replaces it. If `provider.places` is true, the successor gets the old name. Otherwise a cloud's group creates and names
-it. The control object, the cluster's stored record, has a replacement in progress under `surge` for a manager, and
-under `enlarged` for workers.
-
-`console.resume_with` sets the command that the user is told to run after an interruption. Functions such as `replace`
-return generators of events, which do their work while `progress.follow` reads and shows them.
+"""The phases of `replace`: describe the replacement, ask for confirmation, and read the result. operations/replace.py
+does the work.
 """
 
 from __future__ import annotations

@@ -1,11 +1,5 @@
-"""The steps of `bootstrap restart`, which replaces the tasks of one service.
-
-Only that service decides the result, so the command also works in a cluster with other problems.
-
-In a manager's summary of the service, `rollout` is set during an update, and `series` after recent failures of tasks. A
-series is `unproven` until a new task has run for longer than the failed one. `judge_service` returns the service's
-problem or None. The code `stack_starting` only means that tasks are starting; a `final` problem is one that swarm does
-not end.
+"""The phases of `restart`, which replaces the tasks of one service. Only that service decides the result, so the
+command also works in a cluster with other problems.
 """
 
 from __future__ import annotations

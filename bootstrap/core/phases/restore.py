@@ -1,28 +1,6 @@
-"""The steps of `bootstrap restore` and of its modes --only-test, --download and --abort.
+"""The phases of `restore` and its modes --only-test, --download and --abort. For `up --restore`, see up_with_data.py.
 
-For `up --restore`, see up_with_data.py.
-
-`name` is a key of the inventory's `backup.data`: a volume, or a database service that is dumped. A *snapshot* is one
-backup of it. A *restore test* first loads a dump into a throwaway server. `Users` lists what can write to the data: the
-`services` that a restore stops, and the `others` and published `ports` that it does not. A volume's *home* is the
-machine or disk that has its data.
-
-The leader's agent does the work, and continues if the command is interrupted. A manager's `BackupsReport` shows what an
-interrupted command has left:
-
-- `restoration`: a restore that has not succeeded. A command with the same target continues it with the same snapshot.
-  Once that restore has `touched` the data, the present state is not worth saving.
-- `unreported`: a restore that has succeeded after its command was interrupted. A command with the same target and
-  snapshot only reports the result.
-- `missing`: the names that an unfinished `up --restore` has yet to restore.
-
-A `Request` has the `name` and the user's options: the backup to use (`at`), another volume to restore `into` or "", and
-whether to `save` the present state, to `test` the dump first, and to `keep_going` after a failed statement of the dump.
-`data.request_load` returns the keys that name the snapshot, with its `source` if it was made under another name.
-
-`data.ask_manager` returns (a manager's `agent`, its `report` of the backups, its `view` of the swarm).
-`data.choose_named` returns the snapshot that `at` selects, by time or ID, from a `listing` of the repository.
-`data.load` sends a request to the leader, yields events for the console, and passes the result to its callback.
+The leader does the work, and continues if the command is interrupted. `name` is always an item of `backup.data`.
 """
 
 from __future__ import annotations
@@ -226,6 +204,9 @@ def _find_earlier_restore(report: BackupsReport, request: Request) -> Restoratio
     """Return the unfinished or unreported restore of an earlier command with the same target, or None.
 
     BootstrapError during an unfinished `up --restore`.
+
+    An unfinished restore is continued with the same snapshot. Once it has `touched` the data, the present state is not
+    worth saving. Of an unreported one, only the result is reported.
     """
     if report["missing"]:
         what = "the data of this cluster is not restored yet"

@@ -1,8 +1,5 @@
-"""Run or preview `bootstrap roll`, which renews outdated machines: those that would now be created differently.
-
-The `Renewer` decides how: it either replaces them with new machines, or upgrades their Docker engines (`InPlace`). A
-`Step` is a list of machines that are renewed at the same time. `pool` limits the renewal to one pool; None means all.
-After a failure or an interruption, a new run renews the remaining machines.
+"""Run or preview `roll`, for one `pool` or, with None, for all. After a failure or an interruption, a new run renews
+the remaining machines.
 """
 
 from __future__ import annotations

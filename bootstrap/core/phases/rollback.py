@@ -1,11 +1,5 @@
-"""The steps of `bootstrap rollback`, which returns a stack to an earlier *release*, one deployed version of that stack.
-
-1. Plan the rollback, and apply it: a manager gives the services their earlier specs.
-2. Wait until the cluster is healthy.
-3. Complete the rollback with the manager's command END_ROLLBACK. It deletes the services that the earlier release does
-   not have, and records that release as RESTORED.
-
-After a failure or an interruption, running the command again returns to the same release, not to an older one.
+"""The phases of `rollback`. After a failure or an interruption, a new run returns to the same release, not to an older
+one.
 """
 
 from __future__ import annotations
@@ -34,6 +28,9 @@ def roll_back(session: Session, console: Console, name: str) -> None:
 
     Asks the user to confirm the plan, and prints the cluster's status and each service's version at the end. Raises
     BootstrapError if there is no such release, or if the cluster does not become healthy.
+
+    A manager first gives the services their earlier specs. After the wait, END_ROLLBACK deletes the services that the
+    earlier release does not have, and records that release as RESTORED.
     """
     stack = require_stack(session.cluster, name)
     # The stack will differ from the inventory, which must not count as a problem. Errors suggest the command `again`.

@@ -1,10 +1,5 @@
-"""The steps of the command `scale`, which changes the number of machines in a pool.
-
-A pool with `min` and `max` has its size in the provider's group (`scale_group`). A pool with `count` has it in the
-inventory file (`scale_inventory`). With `wait`, both wait until the pool's machines are in service.
-
-A plan is `unknown` if no manager responded when it was made. `console.follow` runs a generator of events and shows
-them. `reach` names a point at which tests interrupt the run.
+"""The phases of `scale`. A pool with `min` and `max` has its size in the provider's group, and a pool with `count` has
+it in the inventory file.
 """
 
 from __future__ import annotations

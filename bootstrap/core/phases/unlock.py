@@ -1,11 +1,4 @@
-"""The phases of `unlock`. The engine of a manager in an autolocked swarm waits for a key after each restart.
-
-There are up to three attempts, and each later one is only for the managers that still lack the right key:
-
-1. Each manager's agent tries the keys that the cluster has stored.
-2. On hosts of the inventory, the key is read from a manager that is not locked.
-3. The user is asked for the key.
-"""
+"""The phases of `unlock`. The engine of a manager in an autolocked swarm waits for a key after each restart."""
 
 from __future__ import annotations
 
@@ -49,6 +42,8 @@ def unlock_managers(
     """Unlock `node`, or all running managers. Returns for each hostname whether it was locked.
 
     `read_key` asks the user for the key. It is called only if no other key unlocks a manager.
+
+    The stored keys are tried first, and then, on `ssh`, the key of a manager that is not locked.
     """
     machines = _choose_managers(session, node)
     with noted(session.provider, "unlock", node) as step:

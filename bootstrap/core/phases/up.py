@@ -1,6 +1,5 @@
-"""The phases of `up`, in their order. After a failure or an interruption, a new run makes a new plan and so continues.
-
-Each phase decides by itself whether it has work. The phases are the methods of `UpRun`, which holds the run's state.
+"""The phases of `up`, in their order. Each decides by itself whether it has work. After a failure or an interruption, a
+new run makes a new plan and so continues.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""The state of one run of `up`, with a method for each phase. up.py calls them in the order of this file.
-
-The `plan` lists the changes that make the cluster match the inventory. If no manager responds, as in a new cluster, it
-cannot cover what is inside the swarm, so `apply_plan` makes a second plan for that once the swarm is up. A *release* is
-the version of the stacks that the run deploys. `require_possible` raises if its list of errors is not empty.
-"""
+"""The state of one run of `up`, with a method for each phase. up.py calls them in the order of this file."""
 
 from __future__ import annotations
 

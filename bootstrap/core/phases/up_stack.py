@@ -1,8 +1,5 @@
-"""The steps of `bootstrap up --stack NAME`, which deploys one stack of the inventory.
-
-Unlike a full `up`, it repairs nothing, and waits only for that stack and its HTTPS sites. The caller has narrowed
-`session.cluster` to the stack, whose name is `cluster.only`. The *plan* is the list of changes to make. It also deploys
-the stack `https`, which serves all sites of the cluster, if the sites of this stack change.
+"""The phases of `up --stack`, for a session that is already narrowed to that stack. Unlike a full `up`, it repairs
+nothing, and waits only for the stack and its HTTPS sites.
 """
 
 from __future__ import annotations

@@ -1,16 +1,6 @@
 """`up --restore`: create the machines, restore the volumes, then the databases, and only then start the other services.
 
-The managers record the progress, so that an interrupted command can be repeated. `session.ask()` returns a manager's
-`View` of the swarm, and `data.ask_manager` returns (that manager's agent, its report on backups, its view). The report
-has:
-
-- `missing`: the entries of `backup.data` that are not restored yet; None if no `up --restore` is unfinished.
-- `at`: the `--at` of that command.
-- `aborted`: the entries that a restore has left incomplete.
-- `writes`: whether the cluster may write to the backup repository.
-
-The generators yield progress events, and do their work only while the console `follow`s them. `require_possible` raises
-the errors in a list, if there are any. `reach` names a point at which tests interrupt the command.
+The managers record the progress, so that an interrupted command can be repeated.
 """
 
 from __future__ import annotations

@@ -1,14 +1,5 @@
-"""The steps of a command that wait: for a manager, for a healthy cluster, or for the machines of one pool.
-
-`wait` is false with `--no-wait`. A plan is `unknown` if no manager responded when it was made, so it lacks the changes
-inside the swarm, such as stacks. A `Status` is the document that `bootstrap status` shows. Two functions judge it:
-
-- `is_settled`: the cluster is healthy, and no update is in progress.
-- `is_proven`, which is weaker: the cluster is healthy, and no task is too new to judge.
-
-A `Release` follows the services of the deployed stacks; `release.look()` returns a status that includes their problems.
-The `wait_...` methods of a session are generators of events, which wait while `follow` reads and shows them. `reach`
-names a point at which tests interrupt the run.
+"""The phases that wait: for a manager, for a healthy cluster, or for the machines of one pool. `wait` is false with
+`--no-wait`.
 """
 
 from __future__ import annotations

@@ -1,9 +1,6 @@
 """Check whether a cloud account can run the cluster, for example whether its quotas are high enough.
 
-`up` checks this before it takes the cluster's lock, because taking the lock creates the cluster's bucket.
-
-A `Finding` is the result of one check: the check's `id`, a `result`, a message (`what`) and a `fix`. The result FAIL
-means that the cluster is certain to fail. It becomes a *refusal*, an error that stops the command.
+`up` does this before it takes the lock, because that creates the cluster's bucket.
 """
 
 from __future__ import annotations

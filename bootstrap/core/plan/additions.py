@@ -1,7 +1,7 @@
-"""Tell the entries that the inventory has added to a cloud's resources, such as tags, from those that others have added.
+"""Tell the inventory's entries in a cloud's resources, such as tags, from those that others have added.
 
-The control object, which is the cluster's record in the cloud, lists the inventory's entries. These lists are the
-"marks". An entry without a mark is foreign, and `up` keeps it.
+The control object lists the inventory's entries under `added`. These lists are the marks, and `up` keeps entries
+without one.
 """
 
 from __future__ import annotations

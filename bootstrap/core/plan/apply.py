@@ -1,14 +1,5 @@
-"""Apply a plan: the order of its steps, and their parallel execution. It yields events, and neither prints nor asks.
-
-A plan has one `Change` for each resource, which is named by its `key`. `change.resource` is the wanted state, and
-`change.old` the existing one. A resource controls its order and its failures with three attributes:
-
-- `after`: the keys of the resources that are created before it, and deleted after it.
-- `comes_first`: all other changes wait for its change.
-- `alone`: its failure only stops the steps that wait for it.
-
-`order` turns the changes into a graph of steps (for `down`, teardown.py does), and `apply` runs that graph in threads.
-`reach` names a point at which tests interrupt a run.
+"""Apply a plan: `order` turns its changes into a graph of steps, and `apply` runs that graph in threads. For `down`,
+teardown.py makes the graph.
 """
 
 from __future__ import annotations

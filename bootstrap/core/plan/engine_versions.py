@@ -1,9 +1,5 @@
-"""Check that an upgrade of Docker engines is safe, before `roll` replaces machines or upgrades hosts.
-
-Two upgrades are refused: one to an older version, and one that mixes versions between which encrypted overlay networks
-do not work. `split_incompatible` returns the two groups of such versions, or two empty lists if all are compatible.
-`cluster.groups` are the managers and the worker pools. `control` is the cluster's shared record, which has its default
-engine version; it is None for a new cluster.
+"""Refuse a `roll` that would downgrade Docker engines, or mix versions between which encrypted overlay networks do not
+work.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""The table through which data disks, images, logs, tags, keys, alerts and backups add their resources to the plan of `up`.
-
-`plan_features` calls each feature's planner, which returns a `Planned`: the `desired` and the `existing` resources,
-which the caller compares, the errors that stop `up` (`refusals`), and `notes` for the user.
+"""The table through which data disks, images, logs, tags, keys, alerts and backups add their resources to the plan of
+`up`.
 """
 
 from __future__ import annotations

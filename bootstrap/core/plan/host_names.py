@@ -1,14 +1,7 @@
-"""Check the placement constraints that name hosts, for the plan of `up`.
+"""Check the placement constraints that name hosts.
 
-A host has two names, which can differ. Its name in the inventory is what a node's label LABEL_NAME holds, and what a
-constraint on NAME_KEY compares. In `survey.nodes` and `survey.instances`, that name is called `hostname`. The other
-name is Docker's hostname (`docker_hostname`), which a constraint on HOSTNAME_KEY compares.
-
-`find_confused` returns a fault (`what` and `fix`) if a constraint uses one name in place of the other, or a hostname
-that several nodes have. `find_unknown` returns one if no node has the name. Both return None otherwise.
-
-`survey` is what is known about the cluster; its `view` is a manager's report, or None if there is none. In that report,
-a service's `nodes` are the names that its constraints use. A plan's `refusals` keep `up` from applying it.
+A host has two names, which can differ. Constraints on NAME_KEY compare its name in the inventory (a node's `hostname`),
+and those on HOSTNAME_KEY compare Docker's (`docker_hostname`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Find the `VOLUME` paths of the images that a plan releases, and give their services a named volume for each.
-
-The builder knows the paths of a built image, and any node knows those of the images that it has. Otherwise one node
-pulls the image. If all that fails, the stack is refused.
-"""
+"""Find the `VOLUME` paths of the images that a plan releases, and give their services a named volume for each."""
 
 from __future__ import annotations
 
@@ -38,6 +34,9 @@ def plan_image_volumes(
     """Return the plan and the survey with the image volumes in the stacks that the plan deploys.
 
     Without `pulls`, an image that no node has is not looked at.
+
+    The builder knows the paths of a built image, and any node knows those of the images that it has. Otherwise one node
+    pulls the image. If all that fails, the stack is refused.
     """
     stacks = {stack.name: stack for stack in survey.cluster.stacks}  # they have the deployed image volumes
     finder = PathFinder(survey, say, pulls=pulls)

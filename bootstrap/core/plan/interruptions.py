@@ -1,7 +1,4 @@
-"""The notes about the services and ports that a plan interrupts.
-
-A `Step` says what the plan does to each machine. An `Absence` is a set of nodes that are away at the same time.
-"""
+"""The notes about the services and ports that a plan interrupts."""
 
 from __future__ import annotations
 

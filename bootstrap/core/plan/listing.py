@@ -1,11 +1,7 @@
-"""List the wanted and the existing resources of a cluster, which a plan then compares.
+"""List the wanted and the existing resources that a plan compares.
 
-planning.py first calls `list_resources`, which asks the provider for everything outside the swarm; a machine is a
-resource of the kind `host`. If a manager responds, `with_swarm` adds what its report (`View`) shows inside the swarm.
-Otherwise `without_leaving` takes the deletions of machines out of the lists.
-
-`cluster.by_hosts` means that the inventory lists existing hosts. `cluster.only` limits a run to one stack. `control` is
-the control object, the cluster's stored record, or None for a new cluster.
+`list_resources` asks the provider. It is followed by `with_swarm` if a manager responds, and otherwise by
+`without_leaving`.
 """
 
 from __future__ import annotations

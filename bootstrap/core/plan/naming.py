@@ -1,8 +1,4 @@
-"""Plan to turn the anonymous volumes that have data into image volumes, with their files. A crash would empty them.
-
-Such a stack is deployed again, but only while its files are unchanged: if a new version failed, swarm would roll the
-service back to an empty anonymous volume.
-"""
+"""Plan to turn the anonymous volumes that have data into image volumes, with their files. A crash would empty them."""
 
 from __future__ import annotations
 
@@ -22,7 +18,10 @@ from bootstrap.remote.agent import Agent
 
 
 def with_unnamed(plan: Plan, listed: Listed, survey: DataSurvey) -> Plan:
-    """Return the plan with a change for each unchanged stack that has `unnamed` services."""
+    """Return the plan with a change for each unchanged stack that has `unnamed` services.
+
+    Its files must be unchanged, because swarm would roll a failed new version back to an empty anonymous volume.
+    """
     if survey.view is None or survey.cluster.only_repairs:
         return plan
     reported = {service for report in survey.view.swarm["machines"].values() for service in report["anonymous"]}

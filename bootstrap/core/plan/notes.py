@@ -1,10 +1,4 @@
-"""The remarks that are printed with a plan: on billed settings, scaling rules, builds, and engine and agent versions.
-
-A `Note` is (code, node or None, message, fix), and a `ProblemEntry` is the same as JSON.
-
-`cluster` is the inventory, and `cluster.groups` are its managers and worker pools. `control` is the cluster's stored
-record, or None for a new cluster. `view` is a manager's report of the swarm, or `Silence` if no manager responds.
-"""
+"""The notes of a plan on billed settings, scaling rules, builds, and the versions of engines and agents."""
 
 from __future__ import annotations
 

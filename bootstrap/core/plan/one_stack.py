@@ -1,18 +1,7 @@
 """Make the plan of `up --stack`, which applies one stack with its volumes, HTTPS sites and backup entries.
 
-The rest of the inventory may be stale. So what stacks share is read from the swarm, and only this stack's part is
-replaced. A change that would reach other stacks is refused with `shared_error`. All sites of a cluster are served by
-one stack, `https` (STACK), which is therefore deployed too if this stack's sites change.
-
-`select_stack` narrows the inventory: `cluster.stacks[0]` is then the chosen stack, `cluster.only` is its name, and
-`cluster.whole` is the complete inventory. `view` is the swarm's state as a manager has reported it. `survey` bundles
-both with what is known about the cluster's data, such as the *home* of each volume: the machine or disk with its files.
-
-A *user* is a service with data. Its `mounts` are its volumes and folders, and `targets` has them by their path in the
-container. `written` are those that it can change, and `pinned` the volumes at whose home it must run. `stack.users`
-come from the compose files, and `survey.mounted["users"]` from the deployed services.
-
-`survey.control` is the cluster's stored state, and `survey.own_stacks` names the stacks that bootstrap has deployed.
+The rest of the inventory may be stale. So what stacks share is read from the swarm, and a change that would reach other
+stacks is refused.
 """
 
 from __future__ import annotations
@@ -64,7 +53,10 @@ from bootstrap.swarm.view import View
 
 
 def select_stack(whole: Cluster, name: str) -> Cluster:
-    """Return the cluster with only this stack, its routes, and the registries that it needs. UsageError for an unknown name."""
+    """Return the cluster with only this stack, its routes, and the registries that it needs. UsageError for an unknown name.
+
+    In the result, `stacks[0]` is the chosen stack, `only` is its name, and `whole` is the complete inventory.
+    """
     stack = require_stack(whole, name)
     https = None
     if whole.https:

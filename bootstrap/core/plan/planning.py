@@ -1,18 +1,5 @@
 """Make the plans of `up` and `eject`: the difference between the wanted and the existing resources.
-
-`_plan_with_resources` does the main work. It lists the provider's resources, adds those of the swarm and of optional
-features, compares them with `diff`, and then adds refusals and notes. `plan_up` adds further notes and the previews.
-
-A plan is immutable, so each `with_...` and `without_...` function returns a changed copy. Its `refusals` are the errors
-for which `up` does not apply it. `say` prints a line for the user.
-
-A `View` is a manager's report of the swarm, and `Silence` means that no manager responds. `control` is the control
-object, the cluster's stored record, or None for a new cluster.
-
-While a manager is being replaced, the cluster has one additional manager. `replacing` then describes the old manager,
-and the control object stores that description under `surge`. `provider.places` is true if bootstrap creates each
-machine itself, and false if a cloud's groups do. `cluster` is the inventory: `by_hosts` means that it lists
-existing hosts.
+`_plan_with_resources` does the main work.
 """
 
 from __future__ import annotations

@@ -1,10 +1,5 @@
-"""Find the changes of a plan that the swarm or the node agent would refuse, so that `up` does not stop halfway.
-
-A *refusal* is a BootstrapError that is yielded, not raised. A `Change` has an `action`, the wanted `resource`, and the
-existing one as `old`, or None.
-
-A `View` is the swarm's state as a manager reports it; `Silence` means that no manager responds. `control` is the
-cluster's stored record, and is None before the first `up`. A stack or network is `ours` if bootstrap has created it.
+"""Find the changes of a plan that the swarm or the agent would refuse, so that `up` does not stop halfway. The errors
+are yielded, not raised.
 """
 
 from __future__ import annotations

@@ -1,6 +1,5 @@
-"""A *review* is a plan that is made with the role of `iam --for plan`, which reaches no node and reads no secret.
-
-It compares all of the cloud, and nothing inside the swarm. It is only shown, and never applied.
+"""A review is a plan made with the role of `iam --for plan`, which reaches no node and reads no secret. It compares
+only the cloud, and is never applied.
 """
 
 from __future__ import annotations

@@ -1,15 +1,4 @@
-"""Plan `bootstrap rollback`. The plan comes from the swarm's records, so it needs no stack files and no variables.
-
-A manager's agent describes the rollback in a `RollbackPreview`: whether it `is_done`, the `withdrawn` and the `target`
-release, the changes of `services`, and the target's `users`, `replicas` and `images`. It also lists, by service, the
-images that are `missing` in their registry, and those whose login is `refused` or `untested`. `plan_rollback` turns
-that into a plan with one `EarlierRelease`.
-
-A *user* is a service with the volumes that it mounts, and a volume's *home* is the machine or disk that has its data.
-The `DataSurvey` is the cluster's present state: `mounted["users"]` are the deployed users, `view` is a manager's
-report, and `control` is the cluster's stored document. The *guard* is the check against data loss. It compares the
-deployed users with those of the earlier release, and adds `refusals`, errors that stop the command, to the plan.
-"""
+"""Plan `bootstrap rollback`. The plan comes from the swarm's records, so it needs no stack files and no variables."""
 
 from __future__ import annotations
 

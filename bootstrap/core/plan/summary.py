@@ -1,8 +1,5 @@
-"""Build the `Summary` that `up` and `down` show above their list of planned changes.
-
-A *pool* is a set of identical machines; `cluster.groups` has the managers' pool and all worker pools. On a cloud, a
-plan lists only the groups that run these machines, such as Auto Scaling groups, so the summary adds the machines that
-will be deleted.
+"""Build the summary that `up` and `down` show above their changes. On a cloud, a plan lists only groups, so the summary
+adds the machines that will be deleted.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Find the tags that have moved to another digest, and decide which services get the new image.
-
-The result is in each stack's `resolved`, which plans compare with the running images. A service keeps its digest in a
-command that only repairs, if it or another one with its tag has data, or if `bootstrap rollback` has withdrawn
-the new image. A note then says so.
-"""
+"""Find the image tags that have moved to another digest, and decide which services get the new image."""
 
 from __future__ import annotations
 
@@ -33,7 +28,11 @@ _MAX_CALLS = 4  # stacks whose tags are looked up at the same time
 def follow_tags(
     survey: DataSurvey, desired: Sequence[Resource], say: Callable[[str], None]
 ) -> tuple[list[Resource], list[Note]]:
-    """Return the desired resources with the new digests in their stacks, and notes about the tags that are not followed."""
+    """Return the desired resources with the new digests in their stacks, and notes about the tags that are not followed.
+
+    The digests are in each stack's `resolved`. A service keeps its digest in a command that only repairs, if it or
+    another one with its tag has data, or if `rollback` has withdrawn the new image.
+    """
     reports = {report["name"]: report for report in survey.view.stacks} if survey.view else {}
     stacks = [
         resource

@@ -1,9 +1,4 @@
-"""Notes for the plan of `up`, about settings that it does not apply to the running cluster, and how to apply them.
-
-A `Note` takes a code, a hostname (None for the whole cluster), a message, and advice for the user. `cluster` is the
-inventory, and `view` is the swarm's state as a manager reports it. `desired` are the resources that the inventory
-describes, and `existing` are the resources that the provider has found.
-"""
+"""The notes of a plan about settings that `up` does not apply to the running cluster, and how to apply them."""
 
 from __future__ import annotations
 

@@ -1,8 +1,6 @@
 """Refuse a step that would delete the machine of a raft member without demoting its node first.
 
-A plan demotes and removes the nodes of the machines that it names: see swarm/node.py. But a cloud's group that shrinks
-or is deleted terminates machines that no plan names, and cannot be stopped once it has begun. A person may have promoted
-a worker there. If that happens after this check, the leader demotes the node while the group waits.
+A cloud's group that shrinks or is deleted terminates machines that no plan names, and cannot be stopped.
 """
 
 from __future__ import annotations
@@ -27,6 +25,9 @@ def refuse_lost_voters(
     """Yield an error for each raft member whose machine the plan could delete, and whose node it does not remove.
 
     If no manager responds, the members are those that the leader has published last.
+
+    A person may have promoted a worker in such a group. If that happens after this check, the leader demotes the node
+    while the group waits.
     """
     control = control or NO_CONTROL
     if isinstance(view, View):

@@ -1,19 +1,7 @@
-"""Detect that waiting for the cluster cannot succeed until a person acts, so that the command can fail early.
+"""Detect that a wait cannot succeed until a person acts, so that the command can fail early.
 
-The causes are faults of machines, paused upkeep, machines that the provider refuses to start, and missing access to the
-managers. *Upkeep* is the leader's automatic repair of the swarm, which a user can pause.
-
-A wait calls a `find_..._blocker` function at each poll, which returns a `Blocker`, or None if waiting may still help.
-The two `...Watch` classes raise the error themselves, after a grace period.
-
-`machine.fault` is a fault that the provider knows of, such as one that a user has injected:
-
-- With `fault.waits`, it ends by itself, and so never blocks.
-- With `fault.alone`, the machine is cut off from all others, which blocks at once.
-- Any other fault can be a partition. It blocks only after the managers have had ELECTION_TIMEOUT to elect a leader. The
-  parameters `lost` and `waited` are the seconds that they have had so far.
-
-`document` is the cluster's status, as `bootstrap status` reports it.
+At each poll, the `find_..._blocker` functions return the cause. The `...Watch` classes raise it themselves, after a
+grace period.
 """
 
 from __future__ import annotations
@@ -135,7 +123,11 @@ def lacks_managers(machines: Sequence[Instance], needed: int, waited: float) -> 
 
 
 def _is_blocked(machine: Instance, waited: float) -> bool:
-    """Return whether the machine has a fault that blocks a wait, by the rules at the top of this file."""
+    """Return whether the machine has a fault that blocks a wait.
+
+    A fault that `waits` ends by itself, and never blocks. One that leaves the machine `alone` blocks at once. Any other
+    can be a partition, and blocks only after the managers have had ELECTION_TIMEOUT to elect a leader.
+    """
     fault = machine.fault
     return fault is not None and not fault.waits and (fault.alone or waited >= ELECTION_TIMEOUT)
 

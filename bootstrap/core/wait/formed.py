@@ -1,13 +1,4 @@
-"""Wait until the swarm has formed and a manager responds with a quorum.
-
-`control` is the cluster's stored record, or None if it does not exist yet; its `phase` becomes FORMED when the first
-manager has created the swarm. `observe` asks the managers. It returns a `View` of the swarm, or a `Silence` that says
-why no manager responds with a quorum: `down` has the hostnames of the managers whose engine does not run, and `outside`
-those of the managers that are in no swarm.
-
-`step(machine)` is how far a machine has booted, up to "joined". `wait_settings.again` is the command with which the
-user continues after a failure. `reach` names a point at which tests interrupt the run.
-"""
+"""Wait until the swarm has formed and a manager responds with a quorum."""
 
 from __future__ import annotations
 

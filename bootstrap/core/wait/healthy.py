@@ -1,11 +1,4 @@
-"""Wait until the cluster is healthy. A problem that needs a person, a "blocker", ends the wait early.
-
-`document` is the cluster's status. Its `problems` make it unhealthy, and its `notes` do not; both have a `code`.
-SERVICE_CODES are the codes of the problems of services, and STUCK_CODES mark work that swarm has given up.
-
-Each round of `wait_healthy` calls `look_once`, decides whether to stop, and calls `attend`. These generators yield the
-events that the console shows. `WaitProgress` counts the seconds `waited`, and remembers what has been shown.
-"""
+"""Wait until the cluster is healthy. A problem that needs a person ends the wait early."""
 
 from __future__ import annotations
 

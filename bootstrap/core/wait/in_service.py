@@ -1,8 +1,4 @@
-"""Wait until certain machines have joined the swarm and are in service.
-
-The wait is a generator that polls the provider and the cluster's status (`document`), and yields events for the
-console. It ends early at a *blocker*: a problem that only a person can solve.
-"""
+"""Wait until certain machines have joined the swarm and are in service."""
 
 from __future__ import annotations
 

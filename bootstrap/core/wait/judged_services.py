@@ -1,9 +1,4 @@
-"""Classify the services while a command waits for a deployment: which have problems, are busy, or were rolled back.
-
-A `ServiceSummary` is a manager's report of one service. Its `rollout` is set while the service is being updated, its
-`job` is set in a job mode, and its `update` is swarm's own state of the last update. `judge_service` returns the
-service's problem, or None. `facts.stacks` has a manager's report of each stack.
-"""
+"""Classify the services while a command waits for a deployment: which have problems, are busy, or were rolled back."""
 
 from __future__ import annotations
 

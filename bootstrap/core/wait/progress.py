@@ -1,16 +1,4 @@
-"""Turn the polls of a command that waits for the cluster into events for the user. Only changes become events.
-
-At each poll, the command passes the machines' `steps` to `WaitProgress.advance`, and the cluster's problems to
-`WaitProgress.explain`. A machine's *step* is one of these words:
-
-    boot, engine, joining, joined  the stages of its boot, in this order
-    active, pause, down            afterwards, the state of its node in the swarm
-    off                            it is stopped
-    the `word` of its fault        such as `paused`
-    ""                             unknown
-
-A *fault* is a cause of failure that the provider knows. With `fault.alone`, the machine is cut off from all others.
-"""
+"""Turn the polls of a wait into events for the user. Only changes become events."""
 
 from __future__ import annotations
 
@@ -127,7 +115,11 @@ def step(machine: Instance) -> str:
 
 
 def steps(machines: Sequence[Instance], nodes: Sequence[NodeStatus]) -> dict[str, str]:
-    """Return the step of each machine, by hostname. Once a machine has joined, it is the state of its node."""
+    """Return the step of each machine, by hostname. Once a machine has joined, it is the state of its node.
+
+    The steps of a boot are `boot`, `engine`, `joining` and `joined`, and a node is `active`, `pause` or `down`. A
+    stopped machine is `off`, and one with a fault has its `word`, such as `paused`. "" means unknown.
+    """
     reported = {machine.hostname: step(machine) for machine in machines}
     for node in nodes:
         if node["instance"] and reported.get(node["hostname"]) in {"", "joined"}:

@@ -1,15 +1,6 @@
 """Wait at the end of `up` until the cluster is healthy, the services are updated, and their jobs have completed.
 
-A *release* is the deployment of a stack's files. Repairs such as `roll` use another wait, so that a bad release blocks
-none of them. A *look* is one reading of the status and the services. `wait_released` calls `Release.look` at each poll,
-and most other methods answer from the last look. Afterwards, the caller uses `record_success` or `record_failure`.
-
-- A `Status` (`document`) has `problems`, which make it unhealthy, and `notes`, which do not. Both have a `code`.
-- `is_settled` means healthy with no update in progress; `is_proven` only means healthy with no task too new to judge.
-- A `Survey` is one reading of the cluster. Its `view` is a `View` of the swarm, or a `Silence` if no manager responds.
-  Its `facts` combine it with the inventory, as the input of the health checks.
-- A `StackReport` has the services that swarm has `rolled_back`, and `awaits_result` until its release is recorded as a
-  success or a failure.
+Repairs such as `roll` use another wait, so that a bad release blocks none of them.
 """
 
 from __future__ import annotations
@@ -108,6 +99,9 @@ class Release:
         busy         the summaries of the services with an update or a job to wait for
         rolled_back  the names of the services that swarm has rolled back after an error
         final        the problems that swarm will not solve, so that waiting is useless
+
+    A look is one reading of the status and the services. `wait_released` calls `look` at each poll, and most other
+    methods answer from the last look. Afterwards, the caller uses `record_success` or `record_failure`.
     """
 
     def __init__(self, reader: StatusReader, clock: Clock, deployed: Collection[str]) -> None:

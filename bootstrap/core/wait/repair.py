@@ -1,17 +1,4 @@
-"""Restore machines while a run waits for them: start those that stopped, and repair engines that do not start.
-
-A wait gets its own `MachineRepair` from `prepare_repair`, and calls `restore` at each poll. Two things can then happen:
-
-- An engine that has not responded for BOOT_GRACE seconds is repaired, once in a wait. If its configuration keeps it
-  from starting, a script on the node replaces the settings with those of the inventory, and restarts it.
-- A machine that has been off for SHORT_GRACE seconds is started, at most MAX_STARTS times in a wait.
-
-The script's answer has the `state` of the engine's unit afterwards (`active` if it runs), `why` the engine did not
-start ("" if its configuration is not the cause), and why it has `refused` the inventory's settings too, or "".
-
-An `Instance` is a machine as the provider lists it. Its `step` is the progress of its first boot, and its `fault` is a
-known cause of failure, such as a partition that a user has injected.
-"""
+"""Restore machines while a run waits for them: start those that stopped, and repair engines that do not start."""
 
 from __future__ import annotations
 
@@ -142,7 +129,12 @@ class EngineRepair:
         self._refuse(due, answers)
 
     def _repair_engine(self, machine: Instance) -> Mapping[str, Any]:
-        """Run the script on one machine, and return its answer. It is {} if that fails, which does not end the wait."""
+        """Run the script on one machine, and return its answer. It is {} if that fails, which does not end the wait.
+
+        If the engine's configuration keeps it from starting, the script replaces the settings with the inventory's, and
+        restarts it. The answer has the `state` of the unit afterwards (`active` if it runs), `why` the engine did not
+        start ("" if its configuration is not the cause), and why it has `refused` the inventory's settings too, or "".
+        """
         pool = self._cluster.pool(machine.pool)
         settings = pool.docker_of(machine.hostname).daemon if pool else {}
         try:

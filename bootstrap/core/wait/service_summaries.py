@@ -1,12 +1,4 @@
-"""Answer questions about a `ServiceSummary`, which is a manager's report of one service, and describe it in words.
-
-These parts of it are None unless they apply, and each has the `error` of its last failed task:
-
-- `late`: tasks are missing.
-- `rollout`: an update is in progress; it counts the `updated` and the `old` tasks.
-- `series`: tasks have failed recently, `count` times.
-- `job`: the run of a service in a job mode, with its `completed` and `total` tasks and its `failures`.
-"""
+"""Answer questions about a `ServiceSummary`, and describe it in words."""
 
 from __future__ import annotations
 
