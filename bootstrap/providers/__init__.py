@@ -1,7 +1,4 @@
-"""Open the provider that an inventory names. A `Provider` manages a cluster's machines on AWS, GCP, ssh or locally.
-
-docs/contributing/recipes.md says what a new provider needs.
-"""
+"""Open the provider that an inventory names. docs/contributing/recipes.md says what a new provider needs."""
 
 from __future__ import annotations
 

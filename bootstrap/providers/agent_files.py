@@ -1,7 +1,4 @@
-"""Stores the files that a cloud's new machines download: the agent, and the attachment of their boot script.
-
-The script names each file by its hash. If one is missing from the cluster's bucket, a new machine cannot join.
-"""
+"""Store the files that a cloud's new machines download: the agent, and the attachment of their boot script."""
 
 from __future__ import annotations
 
@@ -58,7 +55,10 @@ class AgentFile(Resource):
 
 @dataclass(frozen=True)
 class BootFiles:
-    """These files in one cluster's bucket. `key_of(cluster name, hash, suffix)` returns the key of one."""
+    """These files in one cluster's bucket. `key_of(cluster name, hash, suffix)` returns the key of one.
+
+    The script names each file by its hash. If one is missing, a new machine cannot join.
+    """
 
     bucket: CloudStores
     cluster: str

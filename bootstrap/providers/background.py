@@ -1,7 +1,5 @@
-"""The types in which the AWS and GCP providers report on work that the cloud does by itself.
-
-That work is the health checks of load balancers, scheduled snapshots, the attachment of disks, and autoscaling.
-core/health/background.py turns the reports into the problems and notes of `bootstrap status`.
+"""The types in which providers report on work that a cloud does by itself: health checks of load balancers, snapshots,
+attaching disks, and autoscaling.
 """
 
 from __future__ import annotations

@@ -1,15 +1,7 @@
-"""The interface of a provider. The core and the command line know machines only through it.
+"""The interface through which the core and the command line know machines.
 
 Every provider implements `Provider`, at the end of this file. The other protocols are optional abilities, for which
 callers check with `isinstance`.
-
-- The *control object* is the JSON document that identifies the cluster's swarm and has the settings for the nodes.
-- The *UID* distinguishes a cluster from earlier ones with the same name.
-- The *operator lock* lets only one command at a time change the cluster.
-- A *mark* on a machine says that the next plan deletes it. `Provider.leave` sets it.
-- A *plan* is the difference between the `desired` and the `existing` resources, which `up` applies.
-- A *pool* is a set of nodes with the same settings, and its *group* is the cloud's group that starts its machines.
-- A `Finding` is the result of one check of `bootstrap doctor`: ok, a warning or a failure.
 """
 
 from __future__ import annotations

@@ -1,17 +1,5 @@
-"""The base class of the AWS and GCP providers: a bucket has the cluster's state, and instance groups create machines.
-
-The public methods of `CloudProvider` implement `Provider`, and are documented in base.py.
-
-The bucket has the *control object*, a JSON document that identifies the swarm, as well as the lock, the audit trail and
-the backups. The cluster's *UID* is in the control object and on each resource, and distinguishes the cluster from
-earlier ones with its name. The control object is *lost* if it was deleted while machines still exist. A *context* is a
-subclass's own value that contains the UID, and from which it builds its resources. The imported helpers are:
-
-- `control` reads and swaps the control object, and turns errors of the store into BootstrapError.
-- `object_store` has the bucket's other content, and `object_lock` the lock that lets one command at a time change it.
-- `namesakes` looks at the machines with the cluster's name, which still have the UID if the control object is lost.
-- A `Failure` is why a group could not start a machine. A `Shortage` names the zones that have run out of the managers'
-  machine type. A `Denial` is a failure with its fix, for which waiting does not help soon.
+"""The base class of the AWS and GCP providers: a bucket has the cluster's state, and groups create its machines.
+base.py documents the public methods.
 """
 
 from __future__ import annotations
@@ -66,6 +54,7 @@ class Access(Protocol):
     def shell(self, instance: Instance, argv: Sequence[str], terminal: Terminal) -> int: ...
 
 
+# A subclass's own value that contains the cluster's UID, and from which it builds its resources.
 Context = TypeVar("Context")
 
 

@@ -1,22 +1,6 @@
-"""Reads and changes the control object, in the same way for every provider.
+"""Read and change the control object, in the same way for every provider.
 
-The *control object* is one JSON document in the cluster's *store*, such as a bucket. It identifies the swarm, and has
-the inventory's settings that the nodes need, such as the interval at which the leader rotates the join tokens.
-
-`up` creates it in the phase EMPTY before any machine exists. After that, the command line and the nodes change it only
-by a *swap*: a write that fails if the object has changed since it was read.
-
-A plan compares the inventory with the object as two `ControlResource`s, whose fields come from `wanted_fields` and
-`existing_fields`. There are three kinds of fields:
-
-- The settings, which plans compare and `apply_to` writes. `wanted_fields` leaves two of them to the provider:
-  `timers`, since each provider has its own defaults, and GCP's `registry_account`.
-- `engine`, `ingress` and `added`, which only `first` writes, for a new cluster. Plans do not compare them, so
-  `existing_fields` leaves them out.
-- A subclass's own, such as its store.
-
-`Control` is the object as a dictionary with all its keys, and a `Change` is a function that returns a changed copy.
-`cluster.groups` are all pools, including that of the managers.
+`up` creates it before any machine exists. After that, the command line and the nodes change it only by swaps.
 """
 
 from __future__ import annotations
@@ -171,6 +155,8 @@ def wanted_fields(cluster: Cluster, replacing: Replacement | None) -> dict[str, 
     """Return the fields of a ControlResource as the inventory sets them.
 
     `replacing` is the manager that is being replaced, if any. Meanwhile, one more manager may join.
+
+    The provider adds `timers`, since each has its own defaults, and GCP adds `registry_account`.
     """
     managers_target = cluster.managers.size.desired
     if replacing is not None:

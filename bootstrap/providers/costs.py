@@ -1,8 +1,4 @@
-"""Estimate the monthly cost of a cluster on a cloud, from its list prices and the inventory's `prices`.
-
-A provider creates an `Estimate`, counts its *parts* (all that is billed besides machines, such as a NAT gateway or a
-GiB of a disk type), and calls `finish`. Pools can grow, so counts and costs are each a `Span` from `least` to `most`.
-"""
+"""Estimate the monthly cost of a cluster on a cloud, from its list prices and the inventory's `prices`."""
 
 from __future__ import annotations
 
@@ -38,7 +34,11 @@ class Price(NamedTuple):
 
 @dataclass
 class Estimate:
-    """Counts the parts of a cluster, and prices them. `own` are the inventory's `prices`, in its `currency`."""
+    """Counts the parts of a cluster, and prices them. `own` are the inventory's `prices`, in its `currency`.
+
+    A part is anything that is billed besides machines, such as a NAT gateway or a GiB of a disk type. A provider counts
+    its parts, and then calls `finish`.
+    """
 
     cluster: Cluster
     listed: PriceList

@@ -1,8 +1,4 @@
-"""Data disks, which outlive their machines and their cluster: what a provider offers, and what all providers share.
-
-`up` creates and changes disks through `HasDataDisks`. Only `down --purge` deletes one. A pool with `data` has one disk
-for each machine, and `pool.disks` are their names. A disk's *successor* is a later disk with the same name.
-"""
+"""What a provider offers for data disks, and what all providers share about them. Only `down --purge` deletes one."""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""How the internet reaches the entry nodes on a cloud: what a provider offers, and what all clouds share.
-
-The *entry nodes* run the proxies of the inventory's `https`. They form the *entry pool*.
-"""
+"""How the internet reaches the entry nodes on a cloud: what a provider offers, and what all clouds share."""
 
 from __future__ import annotations
 

@@ -1,13 +1,7 @@
-"""What the clouds share about machines that groups create: which ones a plan deletes, sizes of pools, and zones.
+"""What the clouds share about the machines of groups: which ones a plan deletes or finds outdated, sizes of pools, and
+zones.
 
-A *group* is an Auto Scaling group or a managed instance group, and creates machines from a *template*. A *mark* is a
-tag or label on a machine that says that the next plan deletes it. A pool's *reserve* is its stopped machines, which
-start first when the pool grows.
-
-`cluster.groups` are the inventory's pools, including that of the managers. A pool of workers has one group, and the
-managers have one in each zone. A machine is *outdated* if a new one of its pool would differ. To detect this, each
-machine carries the `template_digest` with which it was created. Its main part is the *machine hash*, a hash of those
-settings in the boot script that cannot be changed on a running machine.
+A pool of workers has one group, and the managers have one in each zone.
 """
 
 from __future__ import annotations
@@ -203,7 +197,10 @@ def template_name(cluster: str, pool: str) -> str:
 
 
 def template_digest(pool: Pool, script: str) -> str:
-    """Return 16 hex digits that change if new machines of the pool get another `machine_hash`, image or disk."""
+    """Return 16 hex digits that change if new machines of the pool get another `machine_hash`, image or disk.
+
+    Each machine carries the digest with which it was created, which shows whether it is outdated.
+    """
     return _digest(pool, template_hash(script))
 
 

@@ -1,8 +1,4 @@
-"""The images from which a cloud's machines boot, and the check that a pool can still start machines from its image.
-
-A pool's *template* is its launch template on AWS, or its instance template on GCP. A *family*, such as `ubuntu-24.04`,
-stands for the newest image of a distribution. An image is *withdrawn* if no machine can start from it any more.
-"""
+"""The images from which a cloud's machines boot, and the check that a pool can still start machines from its image."""
 
 from __future__ import annotations
 
@@ -53,7 +49,10 @@ class HasImages(HasTemplates, Protocol):
 
 
 def is_family(image: str) -> bool:
-    """Return whether the inventory's `image` names a family, and not a single image."""
+    """Return whether the inventory's `image` names a family, and not a single image.
+
+    A family, such as `ubuntu-24.04`, stands for the newest image of a distribution.
+    """
     return not image.startswith(("ami-", "projects/")) or "/images/family/" in image
 
 

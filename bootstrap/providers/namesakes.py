@@ -1,8 +1,4 @@
-"""The machines with a cluster's name, whatever their UID. They identify a cluster whose bucket has lost its content.
-
-The *UID* distinguishes a cluster from others with the same name. It is normally read from the *control object*, the
-JSON document in the cluster's bucket.
-"""
+"""The machines with a cluster's name, whatever their UID. They identify a cluster whose bucket has lost its content."""
 
 from __future__ import annotations
 

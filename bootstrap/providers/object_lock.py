@@ -1,18 +1,7 @@
-"""The operator lock on a cloud, which lets only one command (a *run*) change the cluster at a time.
+"""The operator lock on a cloud: an object in the cluster's bucket, which is taken and renewed by compare-and-swap.
 
-It is an object in the cluster's bucket, which is taken and renewed by compare-and-swap.
-
-Before the first `up` there is no bucket, so the lock creates an empty one. If two runs do this at the same time, only
-one can write the object, so only one cluster is created. A run that ends with an empty and unused bucket deletes it
-again, for example an `up` that was declined, or a `down`.
-
-The holder renews the lock every 15 seconds. It is considered dead if the bucket has not received a renewal for a
-minute, by the cloud's clock, or if its process on this machine has ended. A run that could not renew the lock for some
-time, for example because the laptop was suspended, checks it before its next change to the cloud.
-
-`locked` holds the lock around a block, `holder` reads it, and `force` deletes that of a dead run. A *tag* is the version
-of the object, and a *beat* is a renewal. `LockInfo` names the holder and has a random `id`. UNKNOWN_HOLDER takes its
-place if the object cannot be read.
+Its holder counts as dead after a minute without a renewal, by the cloud's clock, or once its process on this machine
+has ended.
 """
 
 from __future__ import annotations
@@ -122,7 +111,10 @@ class Lock:
         return True
 
     def check(self) -> None:
-        """Raise LockedError if this run cannot be sure that it still holds the lock."""
+        """Raise LockedError if this run cannot be sure that it still holds the lock.
+
+        A run may have missed its renewals, for example because the laptop was suspended.
+        """
         for _ in range(2):  # a renewal that has waited for the end of an outage is already old when it succeeds
             if not self._lost and self._age() > MAX_RENEWAL_AGE:
                 self.beat(older_than=MAX_RENEWAL_AGE)
@@ -189,6 +181,9 @@ def locked(
 
     `what` is the command that wants the lock. While the block runs, a thread renews the lock, and `api` refuses every
     change if the lock is lost.
+
+    Before the first `up`, this creates an empty bucket. Of two runs that do so, only one can write the object, so only
+    one cluster is created. A run that ends with an empty and unused bucket deletes it again.
     """
     info = LockInfo.mine(what)
     lock = Lock(file, info, clock)

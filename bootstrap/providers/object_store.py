@@ -1,15 +1,5 @@
-"""What a cluster on a cloud keeps in its bucket: the control object, the audit trail, and the agent that machines fetch.
-
-All keys begin with `CLUSTER/`. The *control object* is the JSON document that identifies the swarm and has the nodes'
-settings (see control.py). It contains the *UID* that marks all of the cluster's resources. The join tokens are not in
-the bucket: the nodes keep them in the cloud's service for secrets.
-
-`down` keeps backups. If there are any, the control object stays too, marked as `ended`.
-
-`ObjectStore` is the agent's own reader and writer of these objects, and `CloudStores` the cloud's calls that it needs:
-`get` returns (content, version) or None, `put` writes, and `keys` lists a prefix. A *generation* is the version of the
-control object, which a write must name. In `put`, `match` is the version that the object must still have, and `absent`
-requires that it does not exist.
+"""What a cluster on a cloud keeps in its bucket, under `CLUSTER/`: the control object, the audit trail and the agent.
+The join tokens are in the cloud's service for secrets.
 """
 
 from __future__ import annotations
@@ -215,7 +205,10 @@ def _marked_uid(bucket: Bucket, cluster: str) -> str | None:
 
 
 def has_backups(bucket: Bucket, cluster: str) -> bool:
-    """Return whether there are backups, which `down` keeps."""
+    """Return whether there are backups, which `down` keeps.
+
+    The control object then stays too, marked as `ended`.
+    """
     return bucket.contains(f"{cluster}/backup/")
 
 

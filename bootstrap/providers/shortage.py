@@ -1,10 +1,5 @@
-"""Advice for a *shortage*: a cloud has no machines of the managers' type left in a zone.
-
-Until the swarm has formed, the inventory can name other zones. After that, managers cannot move to another zone.
-
-The *control object* is the stored JSON document that identifies the cluster's swarm. Its phase is EMPTY or CLAIMED
-until a manager has created the swarm and written its ID there. A *group* is the cloud's group of machines, such as an
-Auto Scaling group; the managers have one in each zone.
+"""Advice for a cloud that has no machines of the managers' type left in a zone. The inventory can name other zones only
+until the swarm has formed.
 """
 
 from __future__ import annotations

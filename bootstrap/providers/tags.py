@@ -1,10 +1,5 @@
-"""Applies the inventory's tags to resources that already exist. New resources get them when they are created.
-
-Tags that users or other tools have added stay. To tell them apart, the cluster's control object records under `added`
-which tags came from the inventory.
-
-A plan compares a wanted `Tags` with an existing one, and calls `update` if they differ. `Planned` has both sides.
-`or_none` runs a call to the cloud, and ignores that its resource does not exist.
+"""Apply the inventory's tags to resources that already exist; new ones get them when they are created. Tags that users
+or other tools have added stay.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Reads the state of AWS's background work: the health of targets, suspended scaling, foreign hooks, and snapshots.
-
-A target is a machine behind a load balancer. A setback is background work that has stopped, or a setting that can stop it.
-"""
+"""Read the state of AWS's background work: the health of targets, suspended scaling, foreign hooks, and snapshots."""
 
 from __future__ import annotations
 

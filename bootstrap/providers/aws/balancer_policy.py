@@ -1,14 +1,4 @@
-"""The IAM policy that operators need in addition for `https.load_balancer` and `target_groups`.
-
-`allow` takes a statement's name, actions, resources and an optional condition. A condition is a dict by IAM's operator,
-so two that are merged with `**` must use different operators. The imported conditions demand the following:
-
-- `has_tag`: the resource, or with "Request" the call, has the cluster's tag.
-- `gets_tag`: the call sets that tag, on a resource that belongs to no other cluster.
-- FIXED_VERSION: an Auto Scaling group gets a numbered version of its launch template, not `$Latest`.
-
-`scope.balanced` says whether the cluster has its own load balancer. `scope.target_groups` has the ARNs of the user's.
-"""
+"""The IAM policy that operators need in addition for `https.load_balancer` and `target_groups`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,5 @@
-"""What all AWS resources of a cluster share: the API, the tags that identify them, and waiting for AWS.
-
-The second half is for EC2, whose resources are found by tags and need time to be created and deleted.
+"""What all AWS resources of a cluster share: the API, the tags that identify them, and waiting for AWS. The second half
+is for EC2.
 """
 
 from __future__ import annotations

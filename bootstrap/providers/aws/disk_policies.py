@@ -1,14 +1,5 @@
-"""The IAM policies that only clusters with data disks need.
-
-Operators, the users of `bootstrap`, get `disks_policy` in addition to their main policy. AWS Data Lifecycle Manager
-(`dlm`) makes the snapshots, with a role that has `snapshot_policy`. Its lifecycle policies are called *schedules* here.
-
-`allow(name, actions, resources, condition)` returns a statement, and `Scope` names the cluster, its account and its
-region. These conditions limit a statement to the cluster:
-
-- `has_tag`: the resource has the cluster's tag; with "Request", the call has it.
-- `has_no_other_tag`: the resource does not have the tag of another cluster.
-- `gets_tag`: the call sets the cluster's tag, on a resource of no other cluster.
+"""The IAM policies for data disks: that of operators, and that of the role with which Data Lifecycle Manager (`dlm`)
+makes snapshots. Its lifecycle policies are called schedules here.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""Encrypts what passes through Run Command's history, and requests in the bucket.
+"""Encrypt what passes through Run Command's history, and requests in the bucket. The machine's side is `openssl`, with
+the relay's CIPHER.
 
-The machine's side is `openssl`, with the relay's CIPHER, and this side `cryptography`.
-
-Each message has its own random password. The machine encrypts the password of a reply with this process's public key,
-whose private key is only in memory. Nothing is signed, because only the sender and the machine can write to the history.
+Each message has its own random password. Nothing is signed, because only the sender and the machine can write to the
+history.
 """
 
 from __future__ import annotations
@@ -43,7 +42,10 @@ def decrypt(password: bytes, text: str) -> bytes:
 
 
 def public_key() -> str:
-    """Return this process's public key, as DER in base64."""
+    """Return this process's public key, as DER in base64.
+
+    A machine encrypts the password of its reply with it. The private key is only in memory.
+    """
     from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat  # noqa: PLC0415 - slow to import
 
     der = _own_key().public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)

@@ -1,9 +1,4 @@
-"""Passes data that is too large for SSM Run Command to and from a machine, as temporary objects in the S3 bucket.
-
-`SsmRunner` stores a *request*, and lets the machine run the *relay*, a small program that reads it. A request has
-either a command with its stdin, or the presigned URL to which the machine uploads a long *reply*.
-`bucket.without_lock` makes calls that are allowed even after this process has lost the cluster's lock.
-"""
+"""Pass data that is too large for Run Command to and from a machine, as temporary objects in the bucket."""
 
 from __future__ import annotations
 
@@ -47,6 +42,9 @@ class Handover:
         """Store a request, and yield the command that runs the relay for it.
 
         It is encrypted, because read-only users of the account can read the bucket too.
+
+        A request has either a command with its stdin, or the presigned URL for a long reply. The relay is the small
+        program on the machine that reads it.
         """
         name = f"{self.role}/{secrets.token_hex(16)}"
         body = encrypt(password.value, json.dumps(document).encode()).encode()

@@ -1,8 +1,5 @@
-"""The user's roles that containers get through `identity`: the trust that they need, and its check.
-
-A node assumes such a role for its containers, so the role's trust policy must name the node's own role.
-`cluster.identities` and `scope.identities` have, by the ARN of each identity, whether managers, workers or both assume
-it. The functions that evaluate a trust policy have three results: True, False, and None if they cannot tell.
+"""The user's roles that containers get through `identity`. A node assumes such a role, so its trust policy must name
+the node's own role.
 """
 
 from __future__ import annotations

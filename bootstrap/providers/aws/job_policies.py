@@ -1,19 +1,4 @@
-"""The IAM policies for scheduled jobs. None of them can change IAM, keys, the network or the bucket's settings.
-
-The job `deploy` updates stacks, `patch` replaces machines with ones from a new image, and `rotate` asks the swarm's
-leader for new join tokens. `plan` only reads. Each function returns statements, many of them shared with the operators' policy.
-
-`allow` takes a statement's name, actions, resources and an optional condition. A condition is a dict by IAM's operator,
-so two that are merged with `**` must use different operators. The imported conditions demand the following:
-
-- `has_tag`: the resource has the cluster's tag. `keeps_tag`: also, it is in the cluster's region, and the call does not
-  give it to another cluster.
-- FIXED_VERSION: a group gets a numbered version of its launch template, not `$Latest`.
-- `scope.own_account()`: the bucket belongs to this account. It is empty for a bucket of the user.
-
-`use_named` allows actions on the VPC, subnets and security groups that the inventory names. The control object,
-control/cluster.json in the bucket, is the cluster's shared state. To swap it is to replace it only if it is unchanged.
-"""
+"""The IAM policies for scheduled jobs. None of them can change IAM, keys, the network or the bucket's settings."""
 
 from __future__ import annotations
 
@@ -97,7 +82,11 @@ READ_SETTINGS = (
 
 
 def job_policy(cluster: Cluster, scope: Scope, job: ScheduledJob) -> Document:
-    """Return the policy with all statements that this job needs."""
+    """Return the policy with all statements that this job needs.
+
+    `deploy` updates stacks, `patch` replaces machines with ones from a new image, `rotate` asks the leader for new join
+    tokens, and `plan` only reads.
+    """
     if job is ScheduledJob.ROTATE:
         return document(*_request_rotation(scope))
     if job is ScheduledJob.PLAN:

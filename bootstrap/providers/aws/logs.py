@@ -1,9 +1,5 @@
-"""The cluster's log group in CloudWatch Logs, to which the agents on the nodes send the output of containers.
-
-This file has the resource that `up` creates, the reader for `bootstrap logs`, and the IAM policy that both need.
-
-`call_or_empty(context, service, operation, *codes, **params)` calls AWS, and returns {} if the resource does not exist
-or if AWS answers with one of the error `codes`. `call_until_ready` repeats a call until AWS knows the new resource.
+"""The cluster's log group in CloudWatch Logs: the resource that `up` creates, the reader for `bootstrap logs`, and the
+IAM policy that both need.
 """
 
 from __future__ import annotations

@@ -1,22 +1,7 @@
-"""The IAM policy for the people who run bootstrap.
+"""The IAM policy for the people who run bootstrap. It allows no access to another cluster's resources, unless the
+inventory names them.
 
-It allows no access to the resources of another cluster, unless the inventory names them.
-
-`bootstrap iam` prints it. The policies for jobs, disks and load balancers reuse the public functions of this file.
-
-Most statements are limited by the tag CLUSTER, whose value is the cluster's name. `aws:ResourceTag` is the tag that a
-resource has, and `aws:RequestTag` is the tag that a call sets. These are the building blocks from policies.py:
-
-- `Scope` has the cluster's name, account, region and settings. `scope.arn` returns an ARN in that account and region,
-  and `scope.objects` the ARNs of objects in the cluster's folder of the bucket.
-- `allow` and `deny` return one statement from its name, actions, resources and an optional condition.
-- `has_tag` is a `StringEquals` condition: the resource, or with "Request" the call, has the cluster's tag.
-- `has_no_other_tag` is the same with `StringEqualsIfExists`, so it also holds without the tag.
-
-A condition is a dict by IAM's operator, and all its entries must hold. So `{**a, **b}` means "a and b", but only if the
-two use different operators. Otherwise `b` replaces that entry of `a`.
-
-IAM limits a policy to 6,144 characters. So statements have short names, and many actions are shortened with a wildcard.
+IAM limits a policy to 6,144 characters. So statements have short names, and many actions have a wildcard.
 """
 
 from __future__ import annotations

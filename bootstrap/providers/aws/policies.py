@@ -1,16 +1,4 @@
-"""Least-privilege IAM policies for workers and managers, and the helpers with which all our policies are written.
-
-The secrets of workers and of managers have separate root paths in SSM, since access to a path includes everything below
-it. Access to KMS keys is limited by the parameter that SSM decrypts, not by the key's ID, so a policy can be written
-before its key exists.
-
-The *control object* (`control/cluster.json`) is the cluster's shared state in its bucket. It may only be *swapped*:
-replaced with `If-Match`. A pool's *reserve* is its warm pool of stopped machines.
-
-A condition is a dict by IAM's operator, and all its entries must hold. Two conditions that are merged with `**` must
-use different operators. `{"Null": {KEY: "false"}}` demands that the call has KEY: with `s3:if-match` a write can only
-replace the version that was read, and with `s3:if-none-match` it can only create an object.
-"""
+"""Least-privilege IAM policies for workers and managers, and the helpers with which all our policies are written."""
 
 from __future__ import annotations
 
@@ -138,7 +126,10 @@ class Scope:
         return [f"arn:{self.partition}:s3:::{self.bucket}/{self.cluster}/{folder}" for folder in folders]
 
     def parameters(self, *roles: Role) -> list[str]:
-        """Return the ARNs of the parameters that hold these roles' secrets."""
+        """Return the ARNs of the parameters that hold these roles' secrets.
+
+        Each role has its own root path, since access to a path includes everything below it.
+        """
         arns = []
         for role in roles:
             for name in SECRETS[role]:
@@ -255,7 +246,11 @@ def _list_worker_groups(scope: Scope) -> list[str]:
 
 
 def _writing_objects(scope: Scope) -> list[Statement]:
-    """Allow swapping the control object, and writing the audit trail, health reports and backups."""
+    """Allow swapping the control object, and writing the audit trail, health reports and backups.
+
+    With `s3:if-match`, a write can only replace the version that was read. With `s3:if-none-match`, it can only create
+    an object.
+    """
     in_account = scope.own_account()
     return [
         allow(
@@ -355,7 +350,10 @@ def _node(scope: Scope, *roles: Role) -> list[Statement]:
 
 
 def through_ssm(scope: Scope, secrets: Sequence[str]) -> Mapping[str, Any]:
-    """Return a condition: SSM calls KMS for one of these parameters."""
+    """Return a condition: SSM calls KMS for one of these parameters.
+
+    It does not name the key, so a policy can be written before its key exists.
+    """
     return {
         "StringEquals": {
             "kms:ViaService": sorted({f"ssm.{scope.region}.amazonaws.com", scope.service(f"ssm.{scope.region}")}),
@@ -377,7 +375,12 @@ def partition(region: str) -> str:
 
 
 def allow(sid: str, action: Any, resource: Any, condition: Mapping[str, Any] | None = None) -> Statement:
-    """Return a statement with the name `sid`. `action` and `resource` are each a string or a list of strings."""
+    """Return a statement with the name `sid`. `action` and `resource` are each a string or a list of strings.
+
+    A condition is a dict by IAM's operator, and all its entries must hold. Two conditions that are merged with `**`
+    must use different operators, or the second replaces the first. `{"Null": {KEY: "false"}}` demands that the call has
+    KEY.
+    """
     statement = {"Sid": sid, "Effect": "Allow", "Action": action, "Resource": resource}
     return {**statement, "Condition": dict(condition)} if condition else statement
 

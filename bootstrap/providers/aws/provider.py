@@ -1,24 +1,6 @@
-"""The `Provider` interface for AWS: machines are instances of Auto Scaling groups.
+"""The `Provider` for AWS, whose machines are instances of Auto Scaling groups.
 
-Begin with `desired` and `existing`. They return the resources that the inventory wants and those that AWS has, and a plan
-is the difference. Most other methods pass a call on to the module for that subject.
-
-The control object is the cluster's shared state in its bucket. It has the UID, which all resources carry as a tag.
-A reserve is a group's warm pool of stopped machines.
-
-A machine's mark is a tag that makes the next plan terminate it: with SHRINK its group then shrinks, and with REPLACE
-the group starts another one. `cluster.groups` has the inventory's pools including the managers. A `Finding` is the
-result of one check, as `bootstrap doctor` prints it.
-
-base.py describes the public methods. The base class `CloudProvider` has those that both clouds share, and these
-helpers:
-
-- `control()` reads the control object, and returns None if there is none.
-- `_context` has the API with the cluster's name and UID. Each access reads the UID again.
-- `_has_data` says whether any pool of the inventory has data disks, which outlive their machines.
-- `scripts()` returns the boot script by pool name.
-- `_warn` prints the findings that are not ok, each once per run.
-- `_lost_control` lists a deleted control object whose machines still exist, so that `down` can finish.
+Begin with `desired` and `existing`. Most other methods pass a call on to the module for that subject.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""The ECR repositories to which `up` pushes the images that it builds: list them for IAM, and find missing ones.
-
-A *full name* is `ACCOUNT.dkr.ecr.REGION.amazonaws.com/NAME`. Repositories in other registries are ignored.
-"""
+"""The ECR repositories to which `up` pushes the images that it builds: list them for IAM, and find missing ones."""
 
 from __future__ import annotations
 
@@ -43,6 +40,8 @@ def find_missing(aws: Aws, repositories: Iterable[str]) -> Iterator[tuple[str, s
     """Yield (full name, the `aws` command that creates it) for each of these repositories that does not exist.
 
     Other errors are ignored, such as a missing permission to describe a repository: the push will show any problem.
+
+    A full name is `ACCOUNT.dkr.ecr.REGION.amazonaws.com/NAME`. Repositories in other registries are ignored.
     """
     for repository, (account, region, name) in _parse_names(repositories).items():
         regional = aws if region == aws.region else Aws(region, aws.profile)

@@ -1,8 +1,4 @@
-"""Look up the IDs, ARNs and addresses by which other tools refer to a cluster on AWS, for `status -o json`.
-
-The `find_...` functions ask AWS for the cluster's resources. `raw` is AWS's description of a resource, and `find_names`
-returns {ID: name}. `settings_of` returns the inventory's block `aws`.
-"""
+"""Look up the IDs, ARNs and addresses by which other tools refer to a cluster on AWS, for `status -o json`."""
 
 from __future__ import annotations
 

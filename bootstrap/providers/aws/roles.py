@@ -1,10 +1,4 @@
-"""The IAM roles of managers and workers, each with its instance profile.
-
-A plan compares the wanted and the existing `InstanceRole` by the fields without `compare=False`, and then calls
-`create`, `update` or `delete`. `call_or_empty` returns {} if the resource does not exist, and `call_until_ready`
-retries until AWS knows a new resource. A `Scope` has the inputs of the policies, such as the region and the inventory's
-block `aws`.
-"""
+"""The IAM roles of managers and workers, each with its instance profile."""
 
 from __future__ import annotations
 

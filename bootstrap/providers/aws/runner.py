@@ -1,22 +1,7 @@
-"""Runs commands on an instance through Systems Manager's Run Command, without an open port.
+"""Run commands on an instance through Systems Manager's Run Command, without an open port.
 
-AWS keeps each script and its output for 30 days, and all users with permission to list them can read both. So all
-output is encrypted, and so are the arguments of a user's command. A call takes these steps:
-
-1. Pass the arguments, in one of three ways:
-   - For our own commands (`run`), they are in the script as plain text.
-   - For a user's command (`run_privately`), a first script creates a password on the machine, which encrypts them.
-   - A command with stdin is encrypted with such a password, and stored in the cluster's S3 bucket. `handover.request`
-     stores it, and yields the argv of the *relay*: a small program on the machine that fetches and runs the command,
-     and prints STARTED before its output.
-2. Send the script (ssm_scripts.py), and poll for its result. The script runs the command, and prints a header line and
-   the *reply*: stdout and stderr, encrypted with a new password, which is encrypted with this process's public key.
-3. Fetch the rest of a reply that is longer than one *page* (MAX_REPLY_LENGTH). It waits in the folder on the machine
-   that the header names. Up to MAX_PAGES are read with one script each. A longer reply is uploaded to the bucket
-   (`handover.reply`), or read in pages too if that fails.
-
-`stop` runs in another thread, or after Ctrl-C. It ends a user's command on the machine. Our own commands run to their
-end.
+AWS keeps each script and its output for 30 days, for all who may list them. So all output is encrypted, and so are the
+arguments of a user's command.
 """
 
 from __future__ import annotations
@@ -76,7 +61,13 @@ NOT_SENT = SentScript("", "")
 
 @dataclass
 class SsmRunner:
-    """Runs commands as root on one instance. Several of our own can run at the same time, or one of the user."""
+    """Runs commands as root on one instance. Several of our own can run at the same time, or one of the user.
+
+    The arguments of our own commands are in the script as plain text. For a user's command, a first script creates a
+    password on the machine, which encrypts them. A command with stdin passes through the bucket. A reply of up to
+    MAX_PAGES pages is read with one script for each. A longer one is uploaded to the bucket, or read in pages too if
+    that fails.
+    """
 
     aws: Aws
     instance: str

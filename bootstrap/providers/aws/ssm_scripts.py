@@ -1,7 +1,5 @@
-"""The shell scripts that `SsmRunner` sends to a machine, and the parser of their reply.
-
-The *reply* is a command's stdout and stderr, encrypted with a new password. That password is in turn encrypted with this
-process's public key. A *page* is the part of a reply that fits into the output of one script.
+"""The shell scripts that `SsmRunner` sends, and the parser of their reply: a command's encrypted stdout and stderr. A
+page is the part of a reply that fits into one script's output.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
-"""List the cluster's AWS resources, so that `up` can keep their tags in line with the inventory.
-
-Each AWS service has its own calls for tags. So every resource is returned as a `Tagged(tags, add, remove)`: its present
-tags, a function that adds tags, and a function that removes tags by name. `raw` is AWS's description of a resource. The
-*operator's policy* is the IAM policy for the person who runs bootstrap, which `bootstrap iam` prints.
+"""List the cluster's AWS resources with each service's calls for tags, so that `up` can keep their tags in line with
+the inventory.
 """
 
 from __future__ import annotations

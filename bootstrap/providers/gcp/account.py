@@ -1,7 +1,5 @@
-"""Checks what a GCP project must allow before a new cluster is created: APIs, policies, network, zones, quotas, access.
-
-Each check yields `Finding`s, which `ok`, `warn` and `fail` create from the check's name, a message and the advice.
-`attempt` runs a function, and turns its text into a passed check or its BootstrapError into a failed one.
+"""Check what a GCP project must allow before a new cluster is created: APIs, policies, network, zones, quotas and
+access.
 """
 
 from __future__ import annotations

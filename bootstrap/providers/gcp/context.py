@@ -1,6 +1,5 @@
-"""What all GCP resources of a cluster share: the API, the marks that identify them, and their names.
-
-Resources with labels carry the cluster's name and UID there. All others carry them in their description.
+"""What all GCP resources of a cluster share: the API, their names, and the cluster's name and UID in their labels, or
+else in their description.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""The checks of `bootstrap doctor` for a Google Cloud project: credentials, APIs, zones, images, quotas and access.
-
-A `Finding` is one result: passed, a warning, or failed. `attempt(name, check)` runs a check and yields its findings. It
-turns a returned text into a passed finding, and a BootstrapError into a failed one, so that the other checks still run.
-"""
+"""The checks of `bootstrap doctor` for a Google Cloud project: credentials, APIs, zones, images, quotas and access."""
 
 from __future__ import annotations
 

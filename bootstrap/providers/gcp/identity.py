@@ -1,11 +1,7 @@
-"""The identities of nodes: one service account for managers and one for workers, and what they may do.
+"""The service accounts of managers and workers, and the functions that change any IAM policy.
 
-Only predefined roles are used, since the name of a deleted custom role stays reserved.
-
-This file also has the functions that change an IAM policy, which other modules use for the bucket and the secrets. A
-binding gives a role to members, such as `serviceAccount:EMAIL`, and can have a condition. Each change reads the policy,
-edits its bindings and writes it back. The type `Role` is a node's role, manager or worker; IAM's roles
-are strings. `or_none(call)` returns None if the resource does not exist.
+Only predefined roles are used, since the name of a deleted custom role stays reserved. `Role` is a node's role; IAM's
+roles are strings.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
-"""The IAM roles that `bootstrap iam --for JOB` prints for scheduled jobs, such as those of a CI system.
-
-`rotate` rotates the join tokens, `deploy` deploys the stacks, and `patch` replaces outdated machines. None of the jobs
-can change IAM, secrets, the network or the bucket's settings, and `plan` only reads. No predefined role is small enough
-for `plan`, `deploy` and `patch`, so each has a custom role, which the user creates.
+"""The IAM roles that `bootstrap iam --for JOB` prints for scheduled jobs. None can change IAM, secrets, the network or
+the bucket's settings.
 """
 
 from __future__ import annotations
@@ -106,6 +103,8 @@ def job_policy(cluster: Cluster, job: ScheduledJob) -> dict[str, Any]:
     """Return the job's `bindings`, and the custom `role` to which they refer, if it needs one.
 
     A binding is `{"resource", "role", "member"}`, and can have a `condition`. Google is not contacted.
+
+    No predefined role is small enough for `plan`, `deploy` and `patch`, so the user creates a custom one for each.
     """
     project = f"projects/{settings_of(cluster).project}"
     if job is ScheduledJob.ROTATE:  # it only writes a request into the bucket, and reads the leader's answer there

@@ -1,7 +1,4 @@
-"""The cluster's resources with their labels, and the calls with which each service changes these.
-
-A `Tagged` has a resource's present labels, a function that adds labels, and a function that removes labels by name.
-"""
+"""The cluster's resources with their labels, and the calls with which each service changes these."""
 
 from __future__ import annotations
 

@@ -1,9 +1,7 @@
-"""The bindings that `bootstrap iam` prints for the people who run bootstrap, and for the nodes.
+"""The bindings that `bootstrap iam` prints for operators and nodes.
 
-`up` grants the nodes' bindings itself, except that it gives the user's own service accounts only those for the bucket
-and the secrets. A binding can have a `condition`: `in_folder` limits it to a folder of the bucket, and
-`on_tagged_groups` to the groups that the swarm's leader may change. A cluster `pulls_with_own_login` if it uses a
-registry of Google without a password.
+`up` grants those of the nodes itself, but gives the user's own service accounts only those for the bucket and the
+secrets.
 """
 
 from __future__ import annotations

@@ -1,25 +1,6 @@
-"""The `Provider` interface for GCP: machines are instances of managed instance groups.
+"""The `Provider` for GCP, whose machines are instances of managed instance groups.
 
-Begin with `desired` and `existing`. They return the resources that the inventory wants and those that Google has, and a
-*plan* is the difference. Most other methods pass a call on to the module for that subject.
-
-- The *control object* is the cluster's shared JSON document in its bucket. It has the cluster's unique ID (UID), which
-  all resources carry in their labels or description, together with the cluster's name.
-- A *pool* is a set of nodes with the same settings. `cluster.groups` has the inventory's pools including the managers.
-  A pool's *reserve* is the stopped machines that its group starts first.
-- A machine's *mark* is a label that makes the next plan delete it. With SHRINK its group then shrinks, and with REPLACE
-  the group recreates it.
-- A `Finding` is the result of one check, as `bootstrap doctor` prints it.
-
-The base class `CloudProvider` has the methods that both clouds share, and these helpers:
-
-- `control()` reads the control object, and returns None if there is none. NO_CONTROL is an empty one.
-- `_context` has the API with the cluster's name and UID. Each access reads the UID again. `_find_context(kept=True)`
-  also finds a cluster of which only backups are left.
-- `_has_data` says whether any pool of the inventory has data disks, which outlive their machines.
-- `scripts()` returns the boot script by pool name.
-- `_warn` prints the findings that are not ok, each once per run.
-- `_lost_control` lists a deleted control object whose machines still exist, so that `down` can finish.
+Begin with `desired` and `existing`. Most other methods pass a call on to the module for that subject.
 """
 
 from __future__ import annotations

@@ -1,10 +1,7 @@
-"""Connects to the cluster's machines by ssh: through Identity-Aware Proxy, or directly from a network that reaches them.
+"""Connect to the cluster's machines by ssh, through Identity-Aware Proxy or directly.
 
-Host keys come from the machine's guest attributes, where Google's agent publishes them, as for `gcloud compute ssh`. The
-user's public key is written into the machine's metadata, from which that agent creates the login.
-
-The base class `SshConnections` has the open `connections`, and their `ssh_targets` by instance ID. `require_usable_key`
-and `require_gcloud_login` raise BootstrapError if the cause of a failed connection is on this computer.
+Google's agent publishes the host keys in a machine's guest attributes, and creates the login from the user's key in its
+metadata.
 """
 
 from __future__ import annotations

@@ -1,10 +1,6 @@
-"""Check the user's service accounts that containers get through the inventory's key `identity`.
+"""Check the service accounts that containers get through `identity`. `up` never changes their policies.
 
-An identity is the email address of such an account. The nodes' own accounts must be allowed to get its access tokens,
-and it must have no role with which a container could reach the cluster's secrets. `up` never changes its policies.
-
-A `Finding` is the result of one check: `ok`, or `warn` or `fail` with a fix. `or_none(call)` returns None if the
-resource does not exist.
+The nodes must be allowed to get their tokens, and none may have a role that reaches the cluster's secrets.
 """
 
 from __future__ import annotations

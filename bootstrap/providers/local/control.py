@@ -1,10 +1,4 @@
-"""The control object of a local cluster, and its store: a directory that is mounted into the hosts.
-
-The *control object* is the JSON document that identifies the swarm and has the nodes' settings. The store also has the
-join tokens, the audit trail and the backups. The cluster's network, the *LAN*, is called `fabric` in plans.
-
-`reach` only marks a point at which tests can interrupt the command.
-"""
+"""The control object of a local cluster, and its store: a directory that is mounted into the hosts."""
 
 from __future__ import annotations
 

@@ -1,7 +1,5 @@
-"""The data disks of a local cluster. Each is a file that a host mounts through a loop device.
-
-The files are next to the cluster's directory, so that they stay after `down`. A disk's ID is `NAME.GENERATION`, such as
-`db-1.2`. `data_disks` keeps the file and a record for each ID. Sizes are in bytes there, and in GiB in a `Disk`.
+"""The data disks of a local cluster: files that hosts mount through loop devices. They are beside the cluster's
+directory, so that they stay after `down`.
 """
 
 from __future__ import annotations
@@ -16,6 +14,7 @@ from bootstrap.model.cluster import Cluster
 from bootstrap.providers.disks import Disk
 
 _RECORDED = ("name", "pool", "zone", "generation", "owner", "source")  # the fields of a Disk that its record has
+# Sizes are in bytes in `data_disks`, and in GiB in a `Disk`.
 _GIB = 1 << 30
 
 

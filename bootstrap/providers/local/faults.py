@@ -1,11 +1,6 @@
-"""Faults of local hosts: inject them for tests (`bootstrap local`), and report those that are in effect.
+"""Inject faults into local hosts (`bootstrap local`), and report those that are in effect.
 
-Injecting a fault takes no lock, so it can happen while another command runs. Repeating a fault changes nothing.
-
-A local host is a simulated machine on this computer. A `HostRecord` is its JSON file, and `group(record)` its cgroup.
-`Fault(word, what, fix)` has a word for tables, a sentence, and the command that ends the fault. Its flag `silent` means
-that the host cannot respond, `alone` that it reaches no other host, and `full` that its disk is full.
-`read_or_none(load, ...)` calls `load`, and returns None if the file is damaged or only root can read it.
+This takes no lock, so it works while another command runs. Repeating a fault changes nothing.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
-"""The groups of identical hosts with which the provider `local` simulates a cloud's autoscaling groups.
+"""The groups of identical hosts with which `local` simulates a cloud's groups.
 
-A `GroupRecord` is the content of a group's JSON file, and a `Group` is the same data as a resource in a plan. Each host
-has a numbered *slot* (or *place*) in its group, which gives the host its name. A removed host leaves a *hole*: with
-`size=3` and `holes=(2,)`, the group's `slots` are 1, 3 and 4. A host without a slot is *terminating*: it leaves the
-swarm and is deleted.
-
-`at_places` returns a copy of a group with exactly the given slots. `resize` returns a copy that has gained the lowest
-free slots, or lost its highest ones. The *user-data* is the script with which a new host boots.
+A host's slot, also called its place, gives it its name. A host without one is terminating.
 """
 
 from __future__ import annotations
@@ -34,6 +28,8 @@ class Group(Resource):
     New hosts boot with the group's user-data, like those of a cloud's launch template. Changed `settings` update the
     group, and running hosts keep theirs. A different script with the same settings, as a newer version of this program
     renders it, is not a change: `up` and each run that creates a host save their own script first.
+
+    A removed host leaves a hole: with `size=3` and `holes=(2,)`, the slots are 1, 3 and 4.
     """
 
     kind: ClassVar[str] = "group"

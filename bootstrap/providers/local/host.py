@@ -1,11 +1,5 @@
-"""A local host: it has its own disk and boots with user-data, like an instance in a cloud.
-
-A plan compares a `LocalHost` with a `WantedHost`. It calls `create` for a missing host, and `update` for one that is
-off. A host's *record* is its JSON file in the cluster's directory, and its *slot* is its number in its group of
-identical hosts. The *store* is the directory with the cluster's shared state, which is mounted into the hosts.
-
-The package `lab` does the work: `host.claim` records a new host with a free address, `host.create` makes its disk,
-`power.boot` starts it, and `host.discard` ends and deletes it. `reach` marks a point at which tests can stop a run.
+"""A local host as a resource of a plan. Like a cloud's instance, it has its own disk and boots with user-data. The
+package `lab` does the work.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""The network (LAN) of a local cluster, with its metadata, DHCP and DNS services, and ssh access to its hosts.
-
-The cluster has its own key pair for ssh. A host's public key is read through its `Runner`, which needs no ssh. The LAN
-and each host have a *record*, a JSON file in the cluster's directory. `reach` marks points at which tests interrupt.
+"""The LAN of a local cluster, with its metadata, DHCP and DNS services, and ssh access to its hosts with the cluster's
+own key pair.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""The operator lock of a local cluster, which lets one command at a time change it.
-
-It is a file lock, which the kernel releases when its holder ends. The file's content only names the holder, for the
-messages of other commands. `reach` names a point at which tests interrupt the command.
+"""The operator lock of a local cluster: a file lock, which the kernel releases when its holder ends. The file's content
+only names the holder.
 """
 
 from __future__ import annotations

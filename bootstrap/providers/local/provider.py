@@ -1,21 +1,5 @@
-"""The provider `local`, whose hosts run on this machine. It implements `Provider` of providers/base.py.
-
-`desired` returns the resources that should exist, and `existing` those that do. A plan is the difference between them.
-
-As on a cloud, hosts belong to *groups*: one for the managers of each zone, and one for each pool. Each host has a
-number in its group, called its *slot* or *place*. The *LAN* is the cluster's network. The *control object* is the JSON
-document that identifies the cluster's swarm.
-
-Groups and hosts are stored as *records*: JSON files in the cluster's directory. `desired` builds the groups in these
-steps:
-
-1. `wanted_groups` gives each group the inventory's size. An autoscaled pool keeps its recorded size, within its limits.
-2. `refilled` keeps the slots of the recorded group, so that the remaining hosts keep their names.
-3. `with_template` adds the boot script for new hosts, and the hashes that show later whether a host is outdated.
-
-`all_slots` then yields one slot for each host. A plan deletes the hosts that have no slot. `read_or_none(function,
-*arguments)` returns None if the function meets a damaged record, so that `down` still works. `preflight.check(count,
-images)` raises if this machine cannot run `count` more hosts.
+"""The `Provider` whose hosts run on this machine. As on a cloud, they belong to groups: one for the managers of each
+zone, and one for each pool.
 """
 
 from __future__ import annotations
