@@ -1,8 +1,5 @@
-"""The last step of reading an inventory: converts the draft to the `Cluster` with which all commands work.
-
-The draft is the file after all checks have passed. A group is the managers or one pool of workers. Settings such as
-`docker` can be at the top of the file, in a group and in a host; `draft.merged` combines these levels. This module adds
-the defaults, and the texts of the files that the inventory names.
+"""Convert a draft that has passed all checks to the `Cluster`, with the defaults and the texts of the files that the
+inventory names.
 """
 
 from __future__ import annotations

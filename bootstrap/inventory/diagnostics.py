@@ -1,13 +1,5 @@
-"""The diagnostics of an inventory: its errors, warnings and remarks, which JSON output lists under the key `problems`.
-
-`--strict` turns each warning into an error, so a user must be able to silence it by writing what is meant. If a harmless
-setup has no way to do that, the diagnostic is a remark. Both have a code that starts with W.
-
-A check yields a `Flaw`, which names a value by its `Loc`: a path of keys and indices, such as ("hosts", 2, "address").
-The `Report` looks up the `Place` (line, column) of that value, and turns the flaw into the `Diagnostic` that users see.
-
-Invalid values are removed from the tree, so that the rest can be validated, and that shifts the indices of lists. So
-there are two kinds of path: a `loc` has the present indices, and `labels` has the indices as they are in the file.
+"""The diagnostics of an inventory. A check yields a `Flaw`, and the `Report` turns it into the `Diagnostic` that users
+see.
 """
 
 from __future__ import annotations
@@ -35,6 +27,9 @@ class Diagnostic:
     """An error, warning or remark. `line` and `col` start at 1; `severity` is "error", "warning" or "remark".
 
     `where` is the value's path as text, `what` says what is wrong, and `hint` how to fix it.
+
+    `--strict` turns each warning into an error, so a user must be able to silence it by writing what is meant. If a
+    harmless setup has no way to do that, the diagnostic is a remark. The codes of both begin with W.
     """
 
     file: str

@@ -1,8 +1,4 @@
-"""The draft of an inventory, and the interface of the providers that check and complete it.
-
-A draft is the file after the type of each value was checked, and before the rules compare the values. A block is one
-map of the file, a group is the managers or one pool, and a `Loc` is a path of keys and indices.
-"""
+"""The draft of an inventory, and the interface of the providers that check and complete it."""
 
 from __future__ import annotations
 
@@ -24,6 +20,7 @@ from bootstrap.model.cluster import MANAGERS, MachineSize, Packages, Pool
 if TYPE_CHECKING:
     from bootstrap.inventory.compose.reading import StackReading
 
+# In this package, a group is the block of the managers or of one pool.
 Group = ManagersBlock | PoolBlock
 
 
@@ -32,6 +29,8 @@ class Draft:
     """The inventory while it is validated: the parsed `file`, and what was read for it.
 
     `settings` is the provider's block, such as `aws`. It and `provider` are None if the provider is missing or unknown.
+
+    The type of each value has been checked, but the rules have yet to compare the values.
     """
 
     file: Inventory

@@ -1,8 +1,4 @@
-"""Reads and checks the files that an inventory names: hooks and compose files.
-
-A `Draft` is the parsed inventory (`file`) with what has been read for it so far. The checks yield a `Flaw` for each
-mistake: (code, path of keys and indices in the inventory, message, hint). Codes that start with W are warnings.
-"""
+"""Read and check the files that an inventory names: hooks and compose files."""
 
 from __future__ import annotations
 

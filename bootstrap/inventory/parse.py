@@ -1,8 +1,6 @@
-"""Parses the inventory's YAML into a tree, and limits its depth, aliases and expanded size.
+"""Parse the inventory's YAML into a tree, and limit its depth, aliases and expanded size.
 
-It only uses parser events, so that tags, aliases and deep nesting cannot do harm. The tree consists of `Map`, `Items`
-(a list) and `Scalar`. Each node has a `place`, which is (line, column), and a `weight`: 1 plus the size of its content
-with all aliases expanded. A fatal error raises Unreadable; other errors are collected as `SyntaxFlaw`s.
+It only uses parser events, so that tags, aliases and deep nesting cannot do harm.
 """
 
 from __future__ import annotations

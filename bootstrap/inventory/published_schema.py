@@ -1,12 +1,4 @@
-"""Writes the JSON schema of an inventory, from the annotations of its blocks (see schema/blocks.py).
-
-Each function returns the schema of one part. `definitions` collects those of the blocks, to which the others refer.
-
-A block is a class whose `fields` describe one map of the inventory, and a `kind` is the type annotation of a field. In
-`Annotated[int, Within(1, 9)]`, the arguments after the type are rules: `Within` has limits, `ShortForms` has the
-schemas of other notations, and any other rule can have a part of the schema in `schema`. A `Notation` is a rule whose
-`written` returns a value as the file has it, such as `24h` for a number of seconds.
-"""
+"""Write the JSON schema of an inventory, from the annotations of its blocks (see schema/blocks.py)."""
 
 from __future__ import annotations
 
@@ -100,7 +92,10 @@ def _without_variable(kind: Any, definitions: dict[str, Schema]) -> Schema:
 
 
 def _reference(kind: Any, definitions: dict[str, Schema]) -> Schema:
-    """Return a reference to the definition of a block, or of any JSON value."""
+    """Return a reference to the definition of a block, or of any JSON value.
+
+    `definitions` collects the schemas of the blocks.
+    """
     name = "JsonValue" if kind is Any else kind.__name__
     if name not in definitions:
         definitions[name] = {} if kind is Any else _block(kind, definitions)

@@ -1,18 +1,7 @@
 """Read an inventory file into a `Cluster` and a list of diagnostics.
 
-`_interpret` runs the steps. Each step reports all mistakes that it finds:
-
-1. The text is parsed to a tree, and its variables are replaced.
-2. The types of the values are validated. The result is the `Draft`. Invalid values are dropped from the tree, so that
-   the rest can still be checked.
-3. The `RULES` check the draft as a whole.
-4. A draft without errors is built into the `Cluster`.
-
-A check yields a `Flaw` with a path of keys (`loc`). The `Report`, which holds the tree, turns it into a `Diagnostic`
-with a line.
-
-`only` is the stack that the option `--stack` selects, or "". An error in another stack is then not reported; that stack
-is only marked as `unread`, which means that it can be neither compared nor deployed.
+`_interpret` parses the text, replaces variables, validates the types, runs the `RULES`, and builds the cluster. Each
+step reports all mistakes that it finds.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""Knows in which keys of an inventory a `${VAR}` can hold a secret, which messages must then not show.
-
-A `Loc` is the path of a value, as keys and indices. `written` is the value as the file has it, with its `${VAR}`. A
-reference, such as `{env: NAME}`, names the source of a secret; a variable there holds the secret only by mistake.
-"""
+"""Decide in which keys of an inventory a `${VAR}` can hold a secret, which messages must then not show."""
 
 from __future__ import annotations
 
@@ -46,7 +42,10 @@ _RANDOM = re.compile(r"(?=[a-z]*\d+[a-z])[a-z\d]{16}|[\da-f]{8}(?:-[\da-f]{4}){3
 
 
 def is_secret_source(loc: Loc) -> bool:
-    """Return whether this key says where a secret comes from: a reference, a path or a command."""
+    """Return whether this key says where a secret comes from: a reference, a path or a command.
+
+    A reference is a map such as `{env: NAME}`. A variable there holds the secret only by mistake.
+    """
     return any(_is_within(loc, key) for key in (*REFERENCES, *_PATHS_AND_COMMANDS))
 
 

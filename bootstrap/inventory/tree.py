@@ -1,11 +1,4 @@
-"""The parsed YAML as a tree of scalars, maps and lists, with the line and column of each node.
-
-`cut` removes a node that has an error, so that the rest can be checked. The remaining items of a list remember their
-index in the file, which is called their *label*; the label of a map's entry is its key. So after `hosts[0]` was cut,
-the path ("hosts", 0) finds the next item, and its labels for messages are ("hosts", 1).
-
-The `weight` of a node is 1 plus the size of its content with all aliases expanded. The parser limits it.
-"""
+"""The parsed YAML as a tree of scalars, maps and lists, with the line and column of each node."""
 
 from __future__ import annotations
 
@@ -58,6 +51,7 @@ class Items:
     items: list[tuple[int, Node]] = field(default_factory=list)
 
 
+# The `weight` of a node is 1 plus the size of its content with all aliases expanded. The parser limits it.
 Node = Scalar | Map | Items
 
 
@@ -93,7 +87,11 @@ def find(root: Node, loc: Loc, *, at_key: bool = False) -> Spot:
 
 
 def cut(root: Node, loc: Loc) -> None:
-    """Remove the node at `loc` if it exists."""
+    """Remove the node at `loc` if it exists.
+
+    The other items of a list keep their index in the file as their label. So after `hosts[0]` was cut, the path
+    ("hosts", 0) finds the next item, and its labels for messages are ("hosts", 1).
+    """
     parent = find(root, loc[:-1]).node if loc else None
     if isinstance(parent, Map):
         parent.entries.pop(str(loc[-1]), None)

@@ -1,8 +1,6 @@
-"""Checks the type of each value in an inventory, and converts the file to blocks.
+"""Check the type of each value in an inventory, and convert the file to blocks.
 
-A block is a class of `bootstrap.inventory.schema` whose annotations describe one map of the file. The parsed file is
-the tree in `report.root`, and a `Loc` is a path of keys and indices in it. An invalid value is reported and removed
-from that tree, and the conversion is repeated, so that one run shows as many errors as possible.
+Invalid values are removed and the conversion is repeated, so that one run shows as many errors as possible.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
-"""Sets the `value` of each scalar in the inventory's YAML: converts its text, replaces variables, and reports secrets.
-
-`Evaluation.walk` is the entry point. A scalar is `plain` if it has no quotes, and `substituted` if its value comes from
-a `${VARIABLE}`. A `Loc` is a path in the tree, such as ("stacks", "shop", "env"). A `Flaw` is an error or a warning at
-such a path. UNSEEN matches control characters and other invisible ones.
+"""Set the `value` of each scalar in the inventory's YAML: convert its text, replace variables, and report secrets.
+Begin with `Evaluation.walk`.
 """
 
 from __future__ import annotations

@@ -1,11 +1,5 @@
-"""The block `aws` of an inventory: its schema, the provider's limits and defaults (`Aws`), and the checks in RULES.
-
-The checks work offline. Each yields a `Flaw(code, loc, what, hint)` for each mistake. `loc` is a path of keys such as
-("aws", "network", "cidr"), and a code that begins with W is only a warning.
-
-A `Draft` is the parsed inventory, with its content in `file`. A *group* is the block of the managers or of one pool.
-`draft.groups()` yields (name, loc, block) for each. `draft.merged(group)` returns a group's settings as a dict,
-including those that it inherits from the top of the file.
+"""The inventory's block `aws`: its schema, the provider's limits and defaults (`Aws`), and the offline
+checks in RULES.
 """
 
 import re

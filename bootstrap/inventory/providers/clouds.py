@@ -1,8 +1,4 @@
-"""Check the zones, networks, tags and prices in an inventory, for both AWS and GCP.
-
-A check yields a `Flaw(code, path, message, hint)` for each mistake. A path (`Loc`) is a tuple of the keys and indices
-that lead to a value in the inventory. `draft` is the parsed inventory; its groups are the managers and the pools.
-"""
+"""Check the zones, networks, tags and prices in an inventory, for both AWS and GCP."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""The inventory's block `gcp`: its schema, and in `Gcp` the provider's defaults and checks.
-
-`TextPattern` takes the error code, the regular expression, the name of the value in messages, a hint, and the maximum
-length. A `Draft` is the inventory while it is validated, and a `Flaw` is an error or a warning at a path (`loc`) in it.
-`draft.groups()` yields (name, path, block) for the managers and for each pool of workers.
-"""
+"""The inventory's block `gcp`: its schema, and in `Gcp` the provider's defaults and checks."""
 
 import re
 import unicodedata

@@ -1,10 +1,5 @@
-"""Checks the inventory's block `backup`, and converts it to the settings that the rest of the program uses.
-
-The block covers two things: backups of the swarm's own state (`SWARM_KEYS`), and backups of data with restic. Each
-entry of `backup.data` is an *item*: a volume, or the dump of a database's service.
-
-`draft` is the parsed inventory while it is being checked, and `block.written` has the keys that the file sets. A check
-yields a `Flaw(code, path of keys, message, hint)` for each error (E...) or warning (W...).
+"""Check the inventory's block `backup`, and convert it to the settings for backups of the swarm's own state
+(`SWARM_KEYS`) and for backups of data.
 """
 
 from __future__ import annotations

@@ -1,17 +1,4 @@
-"""Validate `data` in the pools of an inventory, which gives each machine of a pool a disk for Docker's volumes.
-
-`check_data` runs while the inventory is read. It yields `Flaw(code, loc, what, hint)`, where `loc` is the path of keys
-to the value, such as ("pools", "db", "data"). Codes with E are errors, and codes with W warnings.
-
-`draft.file` is the parsed inventory, and `draft.merged(pool)` returns a pool's settings together with those that it
-inherits from the top level. `draft.provider` describes what the provider offers:
-
-    by_hosts        true if the inventory lists existing hosts, which keep their own disks
-    data_keys       the keys of `data` that have an effect
-    disk_types      (smallest, largest) size in GiB by type of disk; the first type is the default
-    snapshot_hours  the possible intervals between snapshots; the inventory's `every` is parsed to seconds
-    snapshot_id     a pattern for the IDs of snapshots
-"""
+"""Check `data` in the pools of an inventory, which gives each machine of a pool a data disk."""
 
 from __future__ import annotations
 

@@ -1,9 +1,6 @@
-"""Check the top-level keys of an inventory file: version, provider, managers, swarm, registries and networks.
+"""Check the top-level keys of an inventory: version, provider, managers, swarm, registries and networks.
 
-A `Flaw` is one diagnostic: its code, the path of the key, the message and a hint. The first two checks get the
-raw YAML tree. They add their flaws to the `report`, and `drop` a faulty key from the tree so that the rest can be
-validated. The other checks get a `Draft`, whose `file` is the parsed inventory, and whose `provider` is None if that is
-missing or unknown.
+The first two checks get the raw YAML tree, and drop a faulty key so that the rest can be validated.
 """
 
 from __future__ import annotations

@@ -1,12 +1,4 @@
-"""Checks of `docker`: the version and source of the engine, and the settings in `docker.daemon`.
-
-A layer is a level of the inventory that can have these settings: the top, a group (the managers or a pool), or a host.
-
-The checks yield a `Flaw` for each mistake, with the `Loc` of its value: a path of keys and indices. `draft.layers()`
-yields the path and the block of each layer, and a block's `settings()` are the plain maps that the file sets there.
-`merge_docker` merges the `docker` maps of layers, of which the last one wins. `packages_of` returns the source of the
-engine, with the default for the provider and the image.
-"""
+"""Checks of `docker`: the version and source of the engine, and the settings in `docker.daemon`."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""Checks that the internet can reach the entry nodes: those of the pool `https.pool`, on which the proxies run.
-
-The proxies serve the inventory's HTTPS sites. A `Draft` is the inventory during its validation: `file` has its parsed
-keys, and `settings` the provider's block. A `Flaw` has a code (E for errors, W for warnings), a path of keys (`Loc`), a
-message and a hint.
-
-A provider that `has_firewall` is a cloud, where the internet reaches only the open ports of public machines and load
-balancers. A pool's `target_groups` attach it to load balancers of the user, and its `open` lists firewall rules.
-"""
+"""Check that the internet can reach the entry nodes, which are those of the pool `https.pool`."""
 
 from __future__ import annotations
 

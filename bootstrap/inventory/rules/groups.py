@@ -1,10 +1,4 @@
-"""Checks of the inventory's managers and pools: sizes, zones, hosts and machines.
-
-A group is the block of the managers or of one pool; `draft.groups()` yields (name, path, block) for each. The checks
-yield a `Flaw` for each mistake: (code, path of keys and indices, message, hint). Codes that start with W are warnings.
-`draft.provider` is None if the provider is missing or unknown, and its `by_hosts` means that the inventory lists
-existing hosts instead of numbers of machines.
-"""
+"""Checks of the inventory's managers and pools: sizes, zones, hosts and machines."""
 
 from __future__ import annotations
 

@@ -1,8 +1,5 @@
-"""Check the block `https` of an inventory, while reading.py reads the file.
-
-`normalize_sites` runs first, on the parsed YAML. `check_https` runs later, on the `Draft`, whose `file` is the
-inventory after the type of each value was checked. A `Flaw` is an error (code E...) or a warning (W...), with the path
-of the key, a message and a hint.
+"""Check the inventory's block `https`. `normalize_sites` runs first, on the parsed YAML, and `check_https` later, on
+the draft.
 """
 
 from __future__ import annotations

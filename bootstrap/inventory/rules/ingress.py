@@ -1,8 +1,5 @@
-"""Choose the subnet of swarm's `ingress` network, and warn if that network may run out of addresses.
-
-Each node needs an address in it, as do the services with published ports and their tasks. `needed` is that number when
-the cluster has its largest size. By default, Docker gives the network the prefix length `swarm.subnet_size`, such as
-/24. While an inventory is read, the result of `choose_ingress` is stored in `cluster.ingress` before `check_ingress`.
+"""Choose the subnet of swarm's `ingress` network, and warn if it may run out of addresses. Each node needs one, as do
+the services with published ports and their tasks.
 """
 
 from __future__ import annotations
@@ -20,6 +17,8 @@ def choose_ingress(cluster: Cluster, needed: int) -> str:
 
     Returns "" to leave the choice to Docker: if its default is large enough, or if no larger subnet is free in the
     address pool.
+
+    `needed` is for the cluster's largest size. Docker's default has the prefix length `swarm.subnet_size`.
     """
     prefix = choose_prefix(needed)  # the prefix length of the smallest subnet that would not be nearly full
     if prefix >= cluster.swarm.subnet_size:
@@ -39,6 +38,8 @@ def check_ingress(cluster: Cluster, needed: int) -> Iterator[Flaw]:
 
     The inventory does not show whether the cluster exists, so this is a remark if a new cluster would get a larger
     subnet. The flaw points to the key of the largest pool, or of the managers if they are the largest group.
+
+    `cluster.ingress` must already have the result of `choose_ingress`.
     """
     room = count_room(cluster.swarm.subnet_size)
     if needed <= room:

@@ -1,8 +1,4 @@
-"""Check the inventory's block `logs`, and derive the engine's settings from it.
-
-A `Draft` is the inventory while it is being validated. A `Flaw` is (code, path of keys, what is wrong, hint); codes
-with W are warnings. A block's `written` has the keys that the file sets, as opposed to defaults.
-"""
+"""Check the inventory's block `logs`, and derive the engine's settings from it."""
 
 from __future__ import annotations
 
