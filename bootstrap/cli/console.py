@@ -1,7 +1,5 @@
-"""Asks the questions and prints the output of the steps of commands such as `up`, which are in core/phases/.
-
-`Console` is the interface that these steps call. A `Run` is one invocation of the command line, with its global options
-such as `--yes`, `--quiet` and `-o json`. Messages go to stderr, and only a command's result goes to stdout.
+"""The `Console` through which core/phases/ asks and prints. Messages go to stderr, and only a command's result goes to
+stdout.
 """
 
 from __future__ import annotations

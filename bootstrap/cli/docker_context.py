@@ -1,8 +1,7 @@
-"""A docker context that connects over SSH, and the entries for it in the user's ssh configuration.
+"""A docker context that connects over SSH, and its entries in the user's ssh configuration.
 
-Docker's client runs the user's `ssh`, which reads keys and host keys only from its configuration, because an `ssh://`
-address cannot contain them. Therefore the managers are listed in a file of our own, and one line in ~/.ssh/config
-includes it. Both are removed with the last context.
+An `ssh://` address cannot contain keys or host keys. So a file of our own lists the managers, and a line in
+~/.ssh/config includes it.
 """
 
 from __future__ import annotations

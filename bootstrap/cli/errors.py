@@ -1,9 +1,4 @@
-"""Report how a run failed: to people on stderr, to scripts on stdout, and to the shell by the exit code.
-
-`report` turns any exception into a BootstrapError, which has `what`, `where`, `fix`, a `code` and an exit code.
-`FailedTogether` contains several. Of the `Run`, it reads `resume`, the command that continues an interrupted run,
-`leftovers`, which says what a failed run has left in a cloud, and `signals.received`, the signal that has ended it.
-"""
+"""Report how a run failed: to people on stderr, to scripts on stdout, and to the shell by the exit code."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""Options and arguments that commands share. Every option can also be set by a variable BOOTSTRAP_<OPTION>.
-
-A command is a `Verb`. Its `Global` options are not passed to its function, but stored in the `Run`, the object with the
-state of this process. The inventory FILE is optional and comes first, which click cannot express. So such commands take
-all their arguments as `words`, and `file_and` splits these.
-"""
+"""Options and arguments that commands share. Every option can also be set by a variable BOOTSTRAP_<OPTION>."""
 
 from __future__ import annotations
 
@@ -101,7 +96,10 @@ def _store(context: click.Context, option: click.Parameter, value: Any) -> None:
 
 
 class Global(Option):
-    """An option that is accepted before and after the command's name."""
+    """An option that is accepted before and after the command's name.
+
+    It is stored in the `Run`, and not passed to the command's function.
+    """
 
     def __init__(self, declarations: Sequence[str], **settings: Any) -> None:
         super().__init__(declarations, expose_value=False, callback=_store, **settings)
@@ -305,7 +303,10 @@ def file_argument() -> Callable[[_Decorated], _Decorated]:
 
 
 def words_argument(metavar: str) -> Callable[[_Decorated], _Decorated]:
-    """Decorator: add `[FILE] SOMETHING`. `file_and` splits it."""
+    """Decorator: add `[FILE] SOMETHING`. `file_and` splits it.
+
+    FILE is optional and comes first, which click cannot express. So the command takes all its arguments as `words`.
+    """
     return click.argument("words", nargs=-1, metavar=f"[FILE] {metavar}", shell_complete=complete_words(metavar))
 
 

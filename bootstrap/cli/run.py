@@ -1,12 +1,5 @@
-"""One run of the command line: global options, output, and confirmation prompts.
-
-Each command gets the one `Run` of the process. It prints its result with `emit` on stdout, and messages with `say` on
-stderr. `need_consent` and `need_name` raise early if a later question would be impossible; `confirm` and
-`confirm_by_name` ask it.
-
-Other modules set some fields. options.py sets the global options and `given`, and root.py `signals`. The live display
-sets `writer`, and console.py `leftovers` and `keeps_images`. errors.py reads `resume`, `leftovers` and `keeps_images`
-for the hints of a failure.
+"""One run of the command line: global options, output, and confirmation prompts. Each command gets the one `Run` of the
+process.
 """
 
 from __future__ import annotations
@@ -48,7 +41,11 @@ def _open_session(path: Path, *, say: Callable[[str], None], **how: Any) -> Sess
 
 @dataclass
 class Run:
-    """The global options, which are set while the command line is parsed, and the dependencies that tests replace."""
+    """The global options, which are set while the command line is parsed, and the dependencies that tests replace.
+
+    Other modules set some fields: options.py the global options and `given`, root.py `signals`, the live display
+    `writer`, and console.py `leftovers` and `keeps_images`.
+    """
 
     output: str = "table"
     quiet: bool = False

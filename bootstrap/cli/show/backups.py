@@ -1,7 +1,5 @@
-"""Present the backups of volumes and databases: `describe_*` returns JSON for `-o json`, and `format_*` returns text.
-
-A `Snapshot` is one backup in the repository. Its `name` is the volume or database, and its `uid` identifies the cluster
-that made it. `file` is the path of the inventory, for the commands that messages suggest.
+"""Present the backups of volumes and databases: `describe_*` returns JSON for `-o json`, and
+`format_*` returns text.
 """
 
 from __future__ import annotations

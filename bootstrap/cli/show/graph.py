@@ -1,8 +1,5 @@
-"""The graph of a cluster: machines as cards in a grid of pools and zones, and how it is drawn in a terminal.
-
-`picture` turns a status document into a `Picture`. `text` draws that, and `as_json` describes it. An `Instance` is a
-machine as its provider lists it, with its `state`, the `step` of its boot, and a known `fault`. A node has a `hold` if
-a person or an upgrade has set its availability.
+"""The graph of a cluster: machines as cards in a grid of pools and zones. `picture` builds it from a status, `text`
+draws it in a terminal, and `as_json` describes it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,4 @@
-"""Draws the `Picture` of graph.py as an SVG file without scripts or fonts, on a white background for any viewer.
-
-From top to bottom, the image has a header with the cluster's health and quorum, a grid, the problems and remarks, and a
-legend. The grid has a column for each zone and a `Row` for each pool. Each cell holds a `Card` for each machine. A
-`Level` is a state, whose value is also the CSS class of its colour. The private functions return or yield SVG elements.
-"""
+"""Draw the `Picture` of graph.py as an SVG file without scripts or fonts, on a white background for any viewer."""
 
 from __future__ import annotations
 
@@ -74,7 +69,11 @@ class Grid:
 
 
 def svg(drawn: Picture) -> str:
-    """Return the text of the SVG file."""
+    """Return the text of the SVG file.
+
+    From top to bottom, it has a header with the health and the quorum, a grid of zones and pools, the problems and
+    remarks, and a legend. The value of a `Level` is also the CSS class of its colour.
+    """
     grid = _lay_out_grid(drawn)
     width = max(EDGE * 2 + GUTTER + len(drawn.zones) * (grid.column + GAP) - GAP, 720)
     body = [*_header(drawn, width), *_zones(drawn, grid), *_rows(drawn, grid)]

@@ -1,19 +1,6 @@
 """A plan as JSON and as text: `+` create, `~` update, `-/+` replace, `-` delete.
 
-- A `Plan` is false if it has no `changes`. It also lists `outdated` machines, the kinds of resources that are `unknown`
-  because no manager responded, `notes`, and the nodes that get new `agents`.
-- A `Change` has an action, a resource, its changed `fields`, and for a stack its `services` (None if unknown).
-- A `FieldChange` has the `old` and the `new` value. If these must not be shown, `change` has a word such as "added".
-
-The resource says how to show its fields:
-
-- `digests` names the fields that are hashes. They are shown as "changed", without their values.
-- `immutable` names the fields whose change replaces the resource.
-- `meanings` has an explanation for some fields.
-- `find_inventory_key` returns how the inventory writes a field: its `name`, the function that `spell`s its value, and
-  the word for an `unset` value.
-
-The flag `every` is the option -v: it adds all names, the cost, and the fields of new resources.
+`every` is the option -v: it adds all names, the cost, and the fields of new resources.
 """
 
 from __future__ import annotations

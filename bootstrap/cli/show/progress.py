@@ -1,8 +1,6 @@
 """Progress on stderr: a live display on a terminal, else one line for each event.
 
-A phase of a run yields *events*: the start and the end of each change, the boot step that a machine has reached
-(`NodeProgress`), and a `Notice` with a text. `Waiting` is never shown; it only lets the phase be interrupted. `Stream`
-runs the phase in a thread, `Progress` drops repeated events, and a `Display` shows the others.
+`Stream` runs a phase in a thread, `Progress` drops its repeated events, and a `Display` shows the others.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""The status document as text: the nodes, then either "healthy" or the problems.
-
-`Status` is the document of `status -o json`. In a node, `state` and `reachability` are what the swarm says, `machine`
-is what the provider says, and `hold` means that a person or an upgrade has set its availability. A problem with
-`needs_action` needs a person; the others end by themselves. The *home* of a volume is the node or disk that has its
-data.
-
-The number in a `Column` is its rank for a narrow terminal: the column with the highest rank is removed first, and its
-cells move below their rows unless `fold` is false.
-"""
+"""The status document as text: the nodes, then either "healthy" or the problems."""
 
 from __future__ import annotations
 

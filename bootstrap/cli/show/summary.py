@@ -1,9 +1,4 @@
-"""The summary of a plan as JSON and as text: the account, the machines and their cost.
-
-Only a cloud's summary has a `location`. `doomed` has the running machines that `down` deletes, by pool, and `surplus`
-how many of how many a smaller pool loses. A `Span` is a range from `least` to `most`, since a pool can have `min` and
-`max`. A `Cost` has its `items`, their monthly `totals` by currency, and the names that are `unpriced`.
-"""
+"""The summary of a plan as JSON and as text: the account, the machines and their cost."""
 
 from __future__ import annotations
 
