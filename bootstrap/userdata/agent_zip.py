@@ -1,7 +1,5 @@
-"""Pack the agent, bootstrap's program on the nodes, into a zip file that Python can run.
-
-The same sources always produce the same bytes. This module also builds two small programs from the agent's files, for
-machines that may have no agent: `fetching_program` and `relay_program`.
+"""Pack the agent into a zip file that Python can run, with the same bytes for the same sources. Also build two small
+programs for machines that may have no agent.
 """
 
 from __future__ import annotations

@@ -1,8 +1,5 @@
-"""Separates the hooks and SSH keys from a cloud's boot script, so that its user-data does not grow with them.
-
-The *attachment* is the part of the script that has them. It is stored beside the agent under its SHA-256. In its place,
-the user-data has that hash, with which the machine downloads and checks it. The managers' attachment has a suffix of its
-own, which workers may not read.
+"""Separate the hooks and SSH keys, the attachment, from a cloud's boot script, so that its user-data does not grow with
+them.
 """
 
 from __future__ import annotations
@@ -26,7 +23,11 @@ class Detached(NamedTuple):
 
 
 def detach(script: str) -> Detached:
-    """Return the two parts of a script. One without hooks and keys, or without a bucket, stays whole."""
+    """Return the two parts of a script. One without hooks and keys, or without a bucket, stays whole.
+
+    The attachment is stored beside the agent under its SHA-256. In its place, the user-data has that hash, with which
+    the machine downloads and checks it.
+    """
     head, begin, rest = script.partition(_BEGIN)
     attachment, end, tail = rest.rpartition(_END)
     if not (begin and end):
@@ -43,6 +44,9 @@ def find_attachment(user_data: str) -> str:
 
 
 def find_suffix(user_data: str) -> str:
-    """Return the suffix of the attachment that the user-data downloads; "" without one."""
+    """Return the suffix of the attachment that the user-data downloads; "" without one.
+
+    The managers' attachment has a suffix of its own, which workers may not read.
+    """
     match = _SUFFIX.search(user_data)
     return match[1] if match else ""

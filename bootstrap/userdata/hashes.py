@@ -1,11 +1,7 @@
-"""Hashes of a boot script's settings and revision. They do not depend on the script's text.
+"""Hashes of a boot script's settings and revision, which do not depend on its text.
 
 `settings_hash` decides whether new machines need another script, and `machine_hash` whether running machines are
-outdated. Both hash the result of `collect_settings`, of which these keys are treated specially:
-- `pinned`: whether the inventory names the version of the engine.
-- `agent`: the content of agent.json, with the engine's settings in `daemon`, the default limits of log files in
-  `log_limits`, and the options of the swarm in `swarm`.
-- `system`: the settings of the operating system. `proxied` says whether there is an HTTP proxy.
+outdated.
 """
 
 from __future__ import annotations

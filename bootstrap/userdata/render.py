@@ -1,8 +1,6 @@
-"""Renders the script for a machine's first boot, and the script that upgrades its engine.
+"""Render the scripts for a machine's first boot and for the upgrade of its engine, from templates/userdata.
 
-The boot script is the same for every provider. It installs Docker and the *agent*, our program on each node, which
-then creates or joins the swarm. The script contains no join token: the agent fetches one with the machine's identity.
-inputs.py collects the settings, and the templates are in templates/userdata.
+The boot script installs Docker and the agent. It contains no join token.
 """
 
 from __future__ import annotations

@@ -1,11 +1,6 @@
-"""Reads the inventory's settings from a machine's boot script (user-data), so that a plan can name those that change.
+"""Read the inventory's settings from a machine's boot script, so that `compare_scripts` can name those that change.
 
 Hooks and proxies can contain passwords, so only digests are kept, and plans show only names.
-
-`compare_scripts` is the entry point. The settings in the script's agent.json come from `agent_settings`. All others are
-found by `_STATEMENT`, which matches four statements as the templates write them: `put MODE PATH TEXT` for a file, the
-list of packages, the list of authorized keys, and `version=` for the engine. `name_changes` returns the keys that
-differ between two maps, without their values.
 """
 
 from __future__ import annotations
@@ -24,6 +19,8 @@ SYSCTL_FILE = "/etc/sysctl.d/90-bootstrap.conf"
 NTP_FILE = "/etc/systemd/timesyncd.conf.d/90-bootstrap.conf"
 _WORD = r"""(?:'[^']*+'|"'"|[^\s'"<\\])++"""  # one word of the shell, as shlex.quote writes it
 # One pattern reads the script from the start, so that it skips the lines of a hook, which can look like any of these.
+# It matches four statements as the templates write them: `put MODE PATH TEXT` for a file, the list of packages, the
+# list of authorized keys, and `version=` for the engine.
 _STATEMENT = re.compile(
     rf"^ +put 0[0-7]{{3}} (?P<path>/[^\s'\"]+) (?P<text>{_WORD})$"
     rf"|^add_system_packages\(\) \{{\n  set --(?P<packages>.*)$"
