@@ -1,10 +1,5 @@
-"""The cluster that an inventory describes, as immutable values. `bootstrap.inventory` creates them.
-
-A `Cluster` has one `Pool` of managers and any number of worker pools. `spread`, at the end, divides the managers
-among the zones. The stacks that run on the cluster are described in stack.py.
-
-An *outline* is the small part of a value that the checks of health need, also in the agent on a node. The *control
-object* is the JSON document in which a running cluster keeps its identity and its settings.
+"""The cluster that an inventory describes, as immutable values, which `bootstrap.inventory` creates. Its stacks are in
+stack.py.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""Advises how a new volume on a cloud gets a data disk, which is a disk that outlives its machine.
-
-The cloud can replace any machine, and then deletes the volumes on its boot disk. So a service with a new volume must be
-able to run in a pool with `data`. `pool.disks` names the data disks of such a pool, one for each machine.
+"""Advise how a new volume on a cloud gets a data disk. The cloud can replace any machine, and then deletes the volumes
+on its boot disk.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Versions of Docker Engine: the default for new clusters, known bugs and incompatible versions.
 
-Sources: Docker's release notes (docs.docker.com/engine/release-notes) and the source of moby at these tags. One more fact
-is not a matter of versions: the nftables backend, an experiment for swarms since 29.10, has no chain DOCKER-USER, in which
-nodes hide a cloud's metadata server. So `validate` and `doctor` report `firewall-backend: nftables`.
+Sources: Docker's release notes (docs.docker.com/engine/release-notes) and the source of moby at these tags.
 """
 
 from __future__ import annotations

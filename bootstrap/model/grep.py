@@ -1,7 +1,5 @@
-"""Derives plain texts from the pattern of `logs --grep`, with which a cloud's log service can filter in advance.
-
-The regular expressions of these services differ from Python's, so they never get the pattern itself. Their filter may
-let too many messages pass, but must not drop one that matches.
+"""Derive plain texts from the pattern of `logs --grep`, with which a cloud's log service can filter in advance. Its
+regular expressions differ from Python's, so it never gets the pattern itself.
 """
 
 from __future__ import annotations

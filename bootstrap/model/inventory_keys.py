@@ -1,8 +1,5 @@
-"""Translate the fields of a resource into the keys of the inventory, so that a plan shows what the user has written.
-
-A plan lists the fields that change in each resource, such as a cloud's machine group. A resource class has a table of
-`InventoryKey` by field name; the shared tables are at the end of this file. For example, the field `minimum` of the
-group for the pool `web` is shown as `pools.web.min`.
+"""Translate the fields of a resource into the inventory's keys, so that a plan shows what the user has written, such as
+`pools.web.min` for a group's `minimum`.
 """
 
 from __future__ import annotations

@@ -1,10 +1,4 @@
-"""Chooses the repositories of the images that `up` builds.
-
-A `Build` is one image with the services that run it, and a `Target` is a build with its repository. That is the one in
-a service's `image` if it lies below the stack's `registry`, and else `REGISTRY/STACK-SERVICE`. Without a `registry`,
-the name begins with COPIED_IMAGES, and the image is copied to the nodes. `stack.jobs` are the services that only run
-once in each release.
-"""
+"""Choose the repositories of the images that `up` builds."""
 
 from __future__ import annotations
 
@@ -22,6 +16,9 @@ def list_targets(stack: Stack) -> list[Target]:
     """Return one target for each build and repository.
 
     A target is named after its first service that is not a job.
+
+    The repository is the one in a service's `image` if that is below the stack's `registry`, and else
+    `REGISTRY/STACK-SERVICE`. Without a `registry`, it begins with COPIED_IMAGES, and the image is copied to the nodes.
     """
     targets = []
     for build in stack.builds:

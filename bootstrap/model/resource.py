@@ -1,7 +1,6 @@
-"""Resources and plans. A plan is the difference between the desired and the existing resources.
+"""Resources, which are all that `up` creates or `down` deletes, and plans.
 
-A resource is anything that `up` creates or `down` deletes, such as a network, a group of machines or a stack. The
-protocols in this file are optional abilities of a resource, for which the planner checks with `isinstance`.
+The protocols are optional abilities of a resource, for which the planner checks with `isinstance`.
 """
 
 from __future__ import annotations

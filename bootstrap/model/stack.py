@@ -1,8 +1,4 @@
-"""A stack of the inventory: its compose files, and what `bootstrap.inventory` has read from them.
-
-A *release* is one deployment of a stack. A *migration* is a job that runs once for each release, before the services
-that need it. A `Secret` wraps a text so that it is never printed; `reveal()` returns the text.
-"""
+"""A stack of the inventory: its compose files, and what `bootstrap.inventory` has read from them."""
 
 from __future__ import annotations
 

@@ -1,7 +1,5 @@
-"""A record of the changes that turn a Compose project into a stack that swarm can run.
-
-`inventory.compose.translations` makes these changes, such as replacing a mounted folder with a volume, and lists them
-in a `Translated`. Plans and deployments read it from the stack. A release is one deployed version of a stack.
+"""A record of the changes with which `inventory.compose.translations` turns a Compose project into a stack that swarm
+can run.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Read sizes as people write them, such as `10G` or `1.5 TiB`, and write sizes and durations.
-
-The pattern is also valid in a JSON schema, which has no flag to ignore the case.
-"""
+"""Read sizes as people write them, such as `10G` or `1.5 TiB`, and write sizes and durations."""
 
 from __future__ import annotations
 
@@ -13,6 +10,7 @@ from bootstrap.agent.protocol.durations import NUMBER, SCALE, TERM, UnitError, i
 SIZE_HINT = "use a value such as 512MiB or 50GiB"
 SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 BYTES = {"B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
+# It is also valid in a JSON schema, which has no flag to ignore the case.
 SIZE_PATTERN = f"{NUMBER} ?(?:{in_any_case('(?:k|m|g|t)(?:ib?)?|bytes?')}|B)"
 
 
