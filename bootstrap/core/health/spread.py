@@ -1,4 +1,5 @@
-"""The notes of `status` about where tasks run: rescheduling, new machines that stay empty, and replicas in one place.
+"""The notes of `status` about where tasks run: rescheduling, new machines that stay empty, and replicas
+in one place.
 """
 
 from __future__ import annotations

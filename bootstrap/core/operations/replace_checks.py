@@ -1,4 +1,5 @@
-"""Refuse a replacement before it deletes a machine for which no successor could start or join. Nothing is changed here.
+"""Refuse a replacement before it deletes a machine for which no successor could start or join. Nothing
+is changed here.
 """
 
 from __future__ import annotations

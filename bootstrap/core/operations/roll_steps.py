@@ -1,4 +1,5 @@
-"""The order in which `roll` renews machines: one first, then the managers one at a time, then the workers in batches.
+"""The order in which `roll` renews machines: one first, then the managers one at a time, then the
+workers in batches.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Before machines behind a load balancer are taken out of service, wait until it sends traffic to the other machines.
+"""Before machines behind a load balancer are taken out of service, wait until it sends traffic to
+the other machines.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""The phases that renew outdated machines, for `roll` and `up --roll`. `pool` limits them to one pool; None means all.
+"""The phases that renew outdated machines, for `roll` and `up --roll`. `pool` limits them to one pool;
+None means all.
 """
 
 from __future__ import annotations
