@@ -159,7 +159,8 @@ def _takes_kept_room(placeholders: Mapping[Need, int], layout: Layout, shift: Sh
 
     Their pool would then grow, and the next shift would take the room of the new machine too.
     """
-    source, target = layout.rooms[shift.sources[0]], layout.rooms[shift.targets[0]]
+    source = layout.rooms[shift.sources[0]]
+    target = layout.rooms[shift.targets[0]]
     kept = {need: count for need, count in placeholders.items() if target.suits(need)}
     if not kept:
         return False
