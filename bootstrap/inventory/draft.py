@@ -113,6 +113,7 @@ class InventoryProvider:
     families: ClassVar[tuple[str, ...]] = ()
     default_image: ClassVar[str | None] = None
     image_id: ClassVar[str | None] = None  # pattern for images that are not in `families`
+    image_forms: ClassVar[str] = "or an image ID"  # `image_id` in words, as the end of a list
     machine_type: ClassVar[str | None] = None  # a pattern
     default_machine: ClassVar[str | None] = None
     default_packages: ClassVar[Packages | None] = None  # the source of the engine; None: it depends on the image

@@ -55,7 +55,7 @@ from bootstrap.inventory.rules.https import check_https, normalize_sites
 from bootstrap.inventory.rules.identity import check_backup_identity, check_identities
 from bootstrap.inventory.rules.ingress import check_ingress, choose_ingress
 from bootstrap.inventory.rules.logs import check_logs
-from bootstrap.inventory.rules.schedule import check_schedules
+from bootstrap.inventory.rules.schedule import check_hidden_entries, check_schedules
 from bootstrap.inventory.rules.subnets import check_subnets
 from bootstrap.inventory.rules.user_data import check_user_data
 from bootstrap.inventory.schema.blocks import Block
@@ -219,6 +219,7 @@ def _interpret(name: str, path: Path, text: str, environ: Mapping[str, str], onl
     cluster = None
     if draft and not report.errors:  # tested again, since the last check may have added errors
         report.add_all(check_reserve(draft))
+        report.add_all(check_hidden_entries(draft))
         report.add_all(check_backup_keys(draft))
         cluster = _mark_unread(replace(build(draft, path), substituted=substituted), draft, report)
         cluster = _size_ingress(cluster, draft, report)

@@ -15,6 +15,7 @@ from bootstrap.inventory.diagnostics import Flaw, Report
 from bootstrap.inventory.providers import NAMES, provider_named
 from bootstrap.inventory.schema.blocks import Block, MissingKey, Mistakes, UnknownKey, WrongScalar, convert, field
 from bootstrap.inventory.schema.document import Inventory
+from bootstrap.inventory.schema.schedule import TimeOfDay
 from bootstrap.inventory.tree import Loc, find, plain
 from bootstrap.inventory.values import convert_variable
 
@@ -88,7 +89,8 @@ def unquoted(loc: Loc, kind: str) -> Flaw | None:
 
     None unless the key at `loc` accepts any text: other keys have their own checks.
     """
-    if _type_at(loc) is not str:
+    declared = _type_at(loc)
+    if _bare(declared) is not str or any(isinstance(rule, TimeOfDay) for rule in get_args(declared)):
         return None
     return Flaw("E020", loc, f"expected string, got {kind}", "put it in quotes")
 
@@ -98,7 +100,7 @@ def _type_at(loc: Loc) -> Any:
     providers = (str(loc[0]),) if loc and loc[0] in NAMES else ()
     kind: Any = inventory_block(providers)
     for step in loc:
-        kind = _bare(_type_below(kind, str(step)))
+        kind = _type_below(_bare(kind), str(step))
     return kind
 
 

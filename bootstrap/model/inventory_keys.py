@@ -27,6 +27,7 @@ class InventoryKey(NamedTuple):
     name: str
     spell: Callable[[Any], Any] | None = None
     unset: str | None = None  # what the inventory writes for None
+    is_whole: bool = False  # a plan does not shorten the spelled value
 
 
 def find_key(keys: Mapping[str, InventoryKey], field: str, pool: str) -> InventoryKey:

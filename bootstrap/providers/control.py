@@ -66,7 +66,9 @@ _POOL_KEYS = {
     "repair.is_entry": InventoryKey("{pool} has entry nodes without a load balancer"),
     "schedule.min": InventoryKey("{pool}.min outside its schedule"),
     "schedule.max": InventoryKey("{pool}.max outside its schedule"),
-    "schedule.windows": InventoryKey("{pool}.schedule", lambda windows: "; ".join(map(describe_window, windows))),
+    "schedule.windows": InventoryKey(
+        "{pool}.schedule", lambda windows: "; ".join(map(describe_window, windows)), "(unset)", is_whole=True
+    ),
     "repair.has_own_role": InventoryKey("the managers check their permission to repair {pool}"),
     "scale.min": InventoryKey("{pool}.min"),
     "scale.max": InventoryKey("{pool}.max"),

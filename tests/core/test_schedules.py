@@ -1,14 +1,26 @@
 """Services that a schedule has stopped are no problem."""
 
 import time
+from contextlib import nullcontext
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from bootstrap.agent.alerts.concerns import find_all
+from bootstrap.agent.health import schedules
 from bootstrap.agent.health.https import HttpsSurvey
 from bootstrap.agent.protocol.schedule import DAYS
+from bootstrap.cli.show import plan as plan_text
+from bootstrap.core.phases.restart import restart_service
+from bootstrap.core.phases.stopped_pools import require_node
+from bootstrap.core.plan.pool_notes import note_schedules
 from bootstrap.core.wait.judged_services import JudgedServices
+from bootstrap.errors import BootstrapError
 from bootstrap.model.https import Backend, Https, Site
+from bootstrap.model.resource import Action, FieldChange
+from bootstrap.providers.control import ControlResource
+from tests.agent.backups.homes import home
 from tests.core.test_advice import HOUR, NOW, ON_DISK, SCALING, SPEC, Scene, ago
 
 IN_POOL = ["node.labels.bootstrap.pool == web"]
@@ -124,3 +136,84 @@ def test_the_site_of_a_stopped_service_is_no_problem(fault, until, problems):
     found = survey.problems(night(until=until).survey().facts(SPEC))
 
     assert [problem.code for problem in found] == problems
+
+
+@pytest.mark.parametrize("rules", [[], ["node.role == worker"]])
+@pytest.mark.parametrize("until", [HOUR, -120])
+def test_a_service_that_another_pool_could_run_still_causes_an_alert(rules, until):
+    assert "stack_failing" in list_alerts(night(until=until, rules=rules))
+
+
+def test_a_service_that_another_pool_could_run_causes_an_alert_after_office_hours():
+    scene = after_office_hours(begins=HOUR)
+    scene.lack(HOUR, rules=[])
+
+    assert "stack_failing" in list_alerts(scene)
+
+
+def test_the_status_names_a_zone_that_only_the_manager_lacks():
+    survey = night(until=HOUR, zone="Europe/London").survey()
+    survey.view.swarm["unknown_zones"] = ["Europe/London"]
+
+    (note,) = schedules.note_schedules(survey.facts(SPEC))
+
+    assert note.message == "the schedule of pool web has no effect: the time zone Europe/London is unknown"
+
+
+def test_the_status_names_the_node_and_the_volume_that_stay_at_once():
+    scene = Scene()
+    scene.control["pools"] = night(until=HOUR).control["pools"]
+    scene.control["pools"]["web"]["schedule"]["windows"][0]["from"] = time.strftime("%H:%M", time.gmtime(NOW))
+    node = scene.nodes["i-web"]
+    scene.control["homes"] = {"rows": home(node["id"], id="i-web")}
+
+    notes = {note.code: note.message for note in schedules.note_schedules(scene.survey().facts(SPEC))}
+
+    assert notes["schedule_exceeded"].endswith(f"allows 0 machines: {node['hostname']} stays for the data of rows")
+
+
+def with_schedule(scene):
+    web = replace(SPEC.pool("web"), schedule=scene.control["pools"]["web"]["schedule"])
+    return replace(SPEC, pools=(web, SPEC.pool("db")))
+
+
+def open_session(scene, rules=IN_POOL):
+    scene.services[0]["constraints"] = rules
+    view = SimpleNamespace(agent=SimpleNamespace(call=lambda _: {"services": scene.services}))
+    return SimpleNamespace(
+        cluster=with_schedule(scene), survey=scene.survey, ask=lambda: view, locked=lambda *_: nullcontext()
+    )
+
+
+@pytest.mark.parametrize("scene", [lambda: night(until=HOUR), lambda: after_office_hours(begins=HOUR)])
+def test_run_and_restart_say_until_when_the_pool_is_stopped(scene):
+    session = open_session(scene())
+    message = "pool web is stopped by its schedule until Sun 02:46 UTC"
+
+    with pytest.raises(BootstrapError, match=message):
+        require_node(session, "app_db")
+    with pytest.raises(BootstrapError, match=message):
+        restart_service(session, SimpleNamespace(lock_timeout=0), "app_db")
+
+
+def test_run_may_use_a_node_that_stays_or_another_pool():
+    scene = night(until=HOUR)
+    assert require_node(open_session(scene, rules=[]), "app_db") is None
+
+    usual = Scene()
+    scene.machines, scene.nodes = usual.machines, usual.nodes
+    assert require_node(open_session(scene), "app_db") is None
+
+
+def test_a_plan_shows_a_changed_schedule_whole():
+    scene = night(until=HOUR, zone="America/Argentina/Buenos_Aires")
+    spec = with_schedule(scene)
+    spelled = "daily 15:46-02:46 America/Argentina/Buenos_Aires: 0 machines"
+    field = FieldChange("pools.web.schedule.windows", None, spec.pool("web").schedule["windows"] * 2)
+    resource = SimpleNamespace(find_inventory_key=lambda name: ControlResource.find_inventory_key(None, name))
+
+    lines = plan_text._describe_field(SimpleNamespace(action=Action.UPDATE, resource=resource), field)
+
+    assert list(lines) == [f"pools.web.schedule: (unset) -> {spelled}; {spelled}"]
+    assert [spelled in note.message for note in note_schedules(spec, None)] == [True]
+    assert list(note_schedules(spec, scene.control)) == []

@@ -35,6 +35,7 @@ from bootstrap.agent.protocol.report import (
     ServiceReport,
     SwarmReport,
 )
+from bootstrap.agent.protocol.schedule import list_unknown_zones
 from bootstrap.agent.reports.inbox import INBOX
 from bootstrap.agent.stacks.conflicts import published_ports
 from bootstrap.agent.stacks.record import read_deployed
@@ -175,6 +176,9 @@ def _describe_swarm(
     except EngineError as error:
         problems.append(_describe_problem(error))
         return None, None
+    schedules = (pool["schedule"] for pool in control["pools"].values() if "schedule" in pool)
+    if unknown := {zone for pool_schedule in schedules for zone in list_unknown_zones(pool_schedule)}:
+        document["unknown_zones"] = sorted(unknown)
     if control["swarm_id"] != swarm["ID"]:
         return document, None
     return document, duties.tokens_are_live(control, swarm)

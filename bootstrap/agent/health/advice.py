@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bootstrap.agent.health import Facts, Note, Problem, failing_subject, service_subject, time_left
 from bootstrap.agent.health.schedules import without_stop
+from bootstrap.agent.health.stacks import find_late
 from bootstrap.agent.protocol.control import DESTROYED, FORMED
 from bootstrap.agent.protocol.status import ProblemEntry, StatusProblem
 from bootstrap.agent.protocol.text import advise_no_build
@@ -73,8 +74,11 @@ def _is_overdue(facts: Facts, problem: Problem, *, during_run: bool) -> bool:
     if failing_for >= CRASH_LOOP_LIMIT and not during_run:
         return True
     lasted = max(failing_for, facts.lasted(problem.key), facts.lasted(problem.cause))
-    if any(key.startswith(service_subject("")) for key in (problem.key, problem.cause)):
-        lasted = without_stop(facts, lasted)
+    for key in (problem.key, problem.cause):
+        if key.startswith(service_subject("")):
+            late = find_late(facts, key.removeprefix(service_subject("")))
+            unplaced = late["unplaced"] if late else None
+            lasted = without_stop(facts, lasted, unplaced["constraints"] if unplaced else None)
     return lasted >= _longest_wait(facts)
 
 

@@ -111,6 +111,7 @@ class SwarmReport(TypedDict):
     alerts: AlertsReport | None  # None if the cluster has no alerts
     backups: BackupsReport | None  # None if the cluster has no backups of data
     troubles: dict[str, Trouble]  # by what a problem is about; the key for a node contains the node ID
+    unknown_zones: NotRequired[list[str]]  # the time zones of schedules that this manager lacks, if there are any
 
 
 class Trouble(TypedDict):

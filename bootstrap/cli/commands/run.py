@@ -31,6 +31,7 @@ from bootstrap.cli import errors
 from bootstrap.cli.containers import unknown_service
 from bootstrap.cli.options import command_after_dashes, file_and, verb, words_argument
 from bootstrap.cli.run import Run
+from bootstrap.core.phases.stopped_pools import require_node
 from bootstrap.core.session import Session
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
@@ -62,6 +63,7 @@ def command(run: Run, words: tuple[str, ...]) -> int:
         agent = view.agent
         job = f"{COMMAND_PREFIX}{os.urandom(6).hex()}"
         request = _describe_job(session, view, service, argv)
+        require_node(session, service)
         try:
             agent.call(verbs.START_JOB, job, document=request, timeout=DEPLOY_TIMEOUT)
             state, output = _follow(run, agent, job)

@@ -24,6 +24,7 @@ from bootstrap.apps.stacks.logins import describe_logins, read_usable_logins
 from bootstrap.apps.stacks.resource import DEPLOY_TIMEOUT
 from bootstrap.core.events import Event
 from bootstrap.core.phases.console import Console
+from bootstrap.core.phases.stopped_pools import check_started, require_started
 from bootstrap.core.session import Session
 from bootstrap.core.wait.healthy import RECOVERY_TIME
 from bootstrap.errors import BootstrapError, require_possible
@@ -32,6 +33,7 @@ from bootstrap.errors import BootstrapError, require_possible
 def restart_service(session: Session, console: Console, name: str) -> None:
     """Replace the tasks of a service, and wait until the new ones run."""
     with session.locked(f"restart {name}", console.lock_timeout):
+        require_started(session, name)
         # Refuse the restart if replacing the tasks would lose data.
         verdict = judge_step(session.survey_data(), Step(services=[name]))
         require_possible(verdict.refusals)
@@ -66,6 +68,7 @@ def _wait_for_tasks(session: Session, name: str) -> Iterator[Event]:
         yield from settings.pause()
         service = _read_service(session, name)
         facts = session.survey().facts(session.cluster)
+        check_started(facts, service)
         problem = judge_service(facts, service)
         is_updating = service["rollout"] or has_open_job(facts, service)
         if problem or is_updating or (service["series"] and service["series"]["unproven"]):

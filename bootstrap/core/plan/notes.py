@@ -20,6 +20,7 @@ from bootstrap.agent.protocol.status import ProblemEntry
 from bootstrap.apps.facts import InventoryFacts
 from bootstrap.apps.https.exposure import exposure_notes
 from bootstrap.core.health.notes import configuration_notes, incompatible_engines
+from bootstrap.core.plan.pool_notes import note_schedules
 from bootstrap.model.builds import Target
 from bootstrap.model.cluster import Cluster, Packages
 from bootstrap.model.engines import engine_of, oldest_api
@@ -93,6 +94,7 @@ def with_notes(plan: Plan, cluster: Cluster, control: Control | None) -> Plan:
     added = (
         *configuration_notes(facts),
         *scaling_rules(cluster, control),
+        *note_schedules(cluster, control),
         *costs(plan),
         *note_new_addresses(plan, cluster, control),
         *note_omitted_tags(plan),

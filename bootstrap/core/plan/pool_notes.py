@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from bootstrap.agent.health import Note
 from bootstrap.agent.protocol.control import Control
+from bootstrap.agent.protocol.schedule import Limits, describe_window
 from bootstrap.model.cluster import Cluster
 from bootstrap.model.resource import Change, HasScheduledActions
 from bootstrap.providers.base import Instance
@@ -23,6 +24,18 @@ def note_replaced_pools(cluster: Cluster, control: Control | None, machines: Seq
     after = ", ".join(f"{pool.size.desired} of the new pool {pool.name}" for pool in new)
     fix = "a new pool starts with its `count`, `desired` or `min`; to move tasks first, delete the old pool in a later run"
     yield Note("pool_replaced", None, f"the machines that are deleted ({before}) are replaced by {after}", fix)
+
+
+def note_schedules(cluster: Cluster, control: Control | None) -> Iterator[Note]:
+    """Yield a note with all entries of each schedule that is new or has changed."""
+    stored = control["pools"] if control else {}
+    for pool in cluster.pools:
+        if pool.schedule and pool.schedule != stored.get(pool.name, {}).get("schedule"):
+            windows = "; ".join(map(describe_window, pool.schedule["windows"]))
+            usual = Limits(pool.schedule["min"], pool.schedule["max"])
+            message = f"pool {pool.name} follows a schedule: {windows}; at other times: {usual}"
+            fix = f"if entries overlap, the last one applies; `bootstrap status {cluster.file}` shows the next change"
+            yield Note("schedule", None, message, fix)
 
 
 def note_scheduled_actions(changes: Iterable[Change]) -> Iterator[Note]:

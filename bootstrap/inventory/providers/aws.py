@@ -215,6 +215,7 @@ class Aws(InventoryProvider):
     families = ("ubuntu-24.04", "ubuntu-22.04", "debian-12", "debian-13", "al2023")
     default_image = "ubuntu-24.04"
     image_id = f"{IMAGE_ID}|{IMAGE_PARAMETER}(/[A-Za-z0-9_.-]+){{1,15}}"
+    image_forms = "an image ID, or ssm:/path of a parameter that has one, without a version"
     machine_type = MACHINE_TYPE
     default_machine = "t3.small"
     user_data_limit = 16_384  # bytes, before base64

@@ -167,6 +167,7 @@ class Gcp(InventoryProvider):
     families = ("debian-13", "debian-12", "ubuntu-24.04", "ubuntu-22.04")
     default_image = "debian-13"
     image_id = "projects/[a-z0-9.:-]+/global/images/(family/)?[a-z0-9-]+"
+    image_forms = "projects/PROJECT/global/images/NAME, or projects/PROJECT/global/images/family/NAME"
     machine_type = "[a-z][a-z0-9]*-[a-z0-9-]+"  # the pattern of valid names
     repairs_with_disks = False  # one permission covers all changes of a group, which has the disk's deletion rule
     default_machine = "e2-small"

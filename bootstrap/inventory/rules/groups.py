@@ -258,7 +258,7 @@ def _check_image(provider: InventoryProvider, loc: Loc, image: str) -> Iterator[
     if guess:
         hint = f"did you mean '{guess}'?"
     else:
-        hint = f"use one of {', '.join(provider.families)}, or an image ID"
+        hint = f"use one of {', '.join(provider.families)}, {provider.image_forms}"
     yield Flaw("E035", loc, f"{quoted(image)} is not a valid image on {provider.name}", hint)
 
 

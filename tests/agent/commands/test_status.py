@@ -152,3 +152,9 @@ def test_a_manager_knows_since_when_it_has_seen_no_quorum(cluster: Cluster) -> N
     assert time_without_quorum(context) == 40
     assert report(context, "abc")["quorum_lost_s"] is None
     assert time_without_quorum(cluster.hosts["i-04"].context) is None
+
+
+def test_a_manager_reports_the_time_zones_that_it_lacks(cluster: Cluster) -> None:
+    windows = [{"zone": "UTC"}, {"zone": "Mars/Olympus"}]
+    cluster.control["pools"]["web"]["schedule"] = {"min": 1, "max": 2, "windows": windows}
+    assert report(cluster.leader.context, "abc")["swarm"]["unknown_zones"] == ["Mars/Olympus"]

@@ -1,4 +1,4 @@
-#> image-gcp.yml:6:29: error[E035]: managers.image: 'projects/x/images/y' is not a valid image on gcp; use one of debian-13, debian-12, ubuntu-24.04, ubuntu-22.04, or an image ID
+#> image-gcp.yml:6:29: error[E035]: managers.image: 'projects/x/images/y' is not a valid image on gcp; use one of debian-13, debian-12, ubuntu-24.04, ubuntu-22.04, projects/PROJECT/global/images/NAME, or projects/PROJECT/global/images/family/NAME
 version: 2
 cluster: prod
 provider: gcp
