@@ -209,7 +209,8 @@ def _describe_field(change: Change, field: FieldChange) -> Iterator[str]:
     """Yield a line such as `tokens.rotate_every: 24h -> 6h` for each value of the field that differs."""
     for name, old, new in _parts(field):
         key = change.resource.find_inventory_key(name)
-        before, after = _as_written(key, old), _as_written(key, new)
+        before = _as_written(key, old)
+        after = _as_written(key, new)
         whole = after if change.action is Action.CREATE else f"{before} -> {after}"
         for line in [whole] if key.is_whole else _describe_values(change, before, after):
             yield f"{key.name}: {line}"

@@ -64,7 +64,9 @@ class TimeOfDay(Notation):
         if not isinstance(value, str):
             raise wrong_type("a time of day", value, hint)
         if match := _CLOCK.fullmatch(value.lower()):
-            hour, minutes, half = int(match[1]), match[2], match[3]
+            hour = int(match[1])
+            minutes = match[2]
+            half = match[3]
             is_valid = 1 <= hour <= 12 if half else minutes is not None
             if half:
                 hour = hour % 12 + (12 if half == "pm" else 0)
