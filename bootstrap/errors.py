@@ -50,6 +50,11 @@ class BootstrapError(Exception):
         """Whether a cloud has refused a call because this user lacks a permission."""
         return self.code.endswith("_denied")
 
+    @property
+    def cause(self) -> tuple[str, str]:
+        """Is equal for errors with one cause. Each service of a cloud has its own words for unusable credentials."""
+        return self.code if self.code == "E120" else self.what, self.fix
+
     def __str__(self) -> str:
         return f"{self.where}: {self.what}" if self.where else self.what
 
@@ -87,10 +92,23 @@ class FailedTogether(BootstrapError):  # noqa: N818 - it contains several errors
             (error,) = errors
             super().__init__(error.what, where=error.where, fix=error.fix or rerun, code=error.code)
         else:
-            super().__init__(f"{len(errors)} steps failed: {'; '.join(str(error) for error in errors)}", fix=rerun)
+            super().__init__(f"{len(errors)} steps failed: {'; '.join(map(str, merge_causes(errors)))}", fix=rerun)
         self.errors = errors
         self.keys = frozenset(keys)
         self.alone = alone
+
+
+def merge_causes(errors: Iterable[BootstrapError]) -> list[BootstrapError]:
+    """Return one error for each cause: the first, with the places of all that have the same message."""
+    by_cause: dict[tuple[str, str], list[BootstrapError]] = {}
+    for error in errors:
+        by_cause.setdefault(error.cause, []).append(error)
+    merged = []
+    for same in by_cause.values():
+        first = same[0]
+        places = dict.fromkeys(error.where for error in same if error.where and error.what == first.what)
+        merged.append(BootstrapError(first.what, where=", ".join(places), fix=first.fix, code=first.code))
+    return merged
 
 
 def translate_os_error(error: OSError, where: str = "") -> BootstrapError | None:

@@ -19,7 +19,15 @@ import click
 from bootstrap.agent.protocol.text import advise_no_build
 from bootstrap.cli.options import read_global_options
 from bootstrap.cli.run import Run, discard
-from bootstrap.errors import EXIT_FAILED, BootstrapError, FailedTogether, InterruptedRun, UsageError, translate_os_error
+from bootstrap.errors import (
+    EXIT_FAILED,
+    BootstrapError,
+    FailedTogether,
+    InterruptedRun,
+    UsageError,
+    merge_causes,
+    translate_os_error,
+)
 from bootstrap.inventory import Diagnostic, InvalidInventory
 from bootstrap.log_output import format_json, redact
 
@@ -104,14 +112,14 @@ def lines(error: BootstrapError, note: str = "") -> Iterator[str]:
         yield str(error)
         yield from hidden_errors(error.diagnostics, error.total)
         return
-    if isinstance(error, FailedTogether):
-        for failure in error.errors:
-            yield f"error: {failure}"
-            if failure.fix and failure.fix != error.fix:
-                yield f"hint: {failure.fix}"
-    else:
-        yield f"error: {error}"
-    if error.fix:
+    by_fix: dict[str, list[BootstrapError]] = {}
+    for failure in merge_causes(error.errors) if isinstance(error, FailedTogether) else [error]:
+        by_fix.setdefault(failure.fix, []).append(failure)
+    for fix, failures in by_fix.items():
+        yield from (f"error: {failure}" for failure in failures)
+        if fix and fix != error.fix:
+            yield f"hint: {fix}"
+    if error.fix and not all(error.fix in fix and fix != error.fix for fix in by_fix):
         yield f"hint: {error.fix}"
     if note:
         yield f"note: {note}"

@@ -17,6 +17,9 @@ from typing import TypeVar
 from bootstrap.errors import BootstrapError
 
 Answer = TypeVar("Answer")
+# Precedes all advice to change the region, after which `down` would not find what is billed in the former one.
+ONLY_IF_NEW = "only if nothing of the cluster has been created yet"
+USE_OPERATOR = "use the operator's role, not that of a job such as `plan`"
 
 
 class Fault(Enum):

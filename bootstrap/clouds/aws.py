@@ -15,9 +15,9 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
-from bootstrap.clouds import Answer, CloudError, Fault, install_command
+from bootstrap.clouds import ONLY_IF_NEW, USE_OPERATOR, Answer, CloudError, Fault, install_command
 from bootstrap.clouds.reads import Reads
-from bootstrap.clouds.retries import SHORT_TIMEOUT, Retries
+from bootstrap.clouds.retries import SHORT_TIMEOUT, Retries, limit_answer_time
 from bootstrap.errors import BootstrapError
 
 SDK = "boto3[crt]>=1.41"  # can use the credentials of `aws login`; the same as in pyproject.toml
@@ -29,6 +29,11 @@ OPTIONAL_SERVICES = frozenset({"ecr", "freetier", "service-quotas"})  # give up 
 MAIN_REGION = "us-east-1"  # no account can disable it
 LOGIN_OPERATIONS = frozenset({"AssumeRole", "CreateOAuth2Token"})  # botocore calls them for a role, or to renew a login
 RERUN_HINT = "run the same command again to continue"
+POLICY_HINT = f"{USE_OPERATOR}; only to that role, attach the policy that `bootstrap iam FILE` prints"
+_REGION_HINT = (
+    f"; {ONLY_IF_NEW}, and the account is limited to certain regions, set `aws.region` to one of them "
+    "(a project of AWS's new sign-up has only one, which AWS Settings shows)"
+)
 _GONE = re.compile(r"NotFound|NoSuch|NotExist|^404$|InvalidParameterValue\.Missing")
 _THROTTLED = re.compile(r"Throttl|RequestLimitExceeded|TooManyRequests|SlowDown|PriorRequestNotComplete")
 _SERVER_FAILED = re.compile(r"^RequestTimeout|^IDPCommunicationError$|^InternalError$")  # also with a status below 500
@@ -126,6 +131,7 @@ class Aws:
         self._signer: Any = None
         self._clients: dict[str, Any] = {}
         self._account = ""
+        self._has_state = threading.Event()  # set once the cluster's bucket has had an object; copies share it
 
     def call(self, service: str, operation: str, *, is_done: Any = None, **params: Any) -> dict[str, Any]:
         """Return the answer of one operation, with the content of its `Body` as bytes. Raises AwsError.
@@ -206,6 +212,8 @@ class Aws:
             answer: dict[str, Any] = getattr(client, operation)(**params)
             if (body := answer.get("Body")) is not None:  # read here, so that a lost connection is translated
                 answer["Body"] = body.read()
+            if operation in {"get_object", "put_object"}:
+                self._has_state.set()
             return answer
 
     def list_all(self, service: str, operation: str, key: str, **params: Any) -> list[Any]:
@@ -273,10 +281,11 @@ class Aws:
         except AwsError as error:
             if error.code == "aws_denied" and "control policy" in error.what:
                 error.what += f" in {self.region}"
+                error.fix += "" if self._has_state.is_set() else _REGION_HINT
             if not (_INVALID.search(error.reason) and self._is_region_disabled):
                 raise
             enable = f"`aws account enable-region --region-name {self.region}`"
-            fix = f"set `aws.region` to another region, or run {enable} and wait until AWS has enabled it"
+            fix = f"run {enable} and wait until AWS has enabled it; {ONLY_IF_NEW}, set `aws.region` to another one instead"
             what = f"the account has not enabled the region {self.region}"
             raise AwsError(what, where="aws.region", fix=fix, code="E120", reason=error.reason) from error
 
@@ -310,7 +319,9 @@ class Aws:
             ) from error
         timeout = 3 if service in OPTIONAL_SERVICES else 10
         retries = {"mode": "standard", "total_max_attempts": 1}
-        config = Config(retries=retries, max_pool_connections=32, connect_timeout=timeout, read_timeout=60)
+        config = Config(
+            retries=retries, max_pool_connections=32, connect_timeout=timeout, read_timeout=limit_answer_time(60)
+        )
         with translate_errors(service, "connect", self.profile):
             if self._session is None:
                 core = get_session()
@@ -476,14 +487,11 @@ def _denial_advice(message: str) -> str:
     """
     match = _DENYING_POLICY.search(message)
     if not match:
-        return "attach the policy that `bootstrap iam FILE` prints"
+        return POLICY_HINT
     policy = match[1] or match[2]
     if not policy.endswith("control policy"):
         return f"use another identity, or change the {policy} that prevents this"
-    return (
-        "if the account is limited to certain regions, set `aws.region` to one of them (a project of AWS's new sign-up "
-        "has only one, which AWS Settings shows); otherwise ask an administrator to change the organization's policy"
-    )
+    return "ask an administrator to change the organization's policy"
 
 
 def _general_advice(reason: str, status: int) -> str:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import logging
+import math
 import random
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from itertools import count
+from types import SimpleNamespace
 
 from bootstrap.awaiting import awaiting
 from bootstrap.clouds import Answer, CloudError, Fault
 from bootstrap.stopping import raise_if_stopping
 
 TIMEOUT = 300.0  # seconds for which a call is repeated
+LOOK_TIMEOUT = 30.0  # the same in a command that only looks at the cluster
 NOT_READY_TIMEOUT = 60.0  # the same for a resource that is not ready, which can also be permanent
 SHORT_TIMEOUT = 3.0  # the same where the fault is unlikely to pass, and after Ctrl-C
 FIRST_PAUSE = 0.25  # seconds; it doubles with each attempt
@@ -22,6 +25,23 @@ NOTE_INTERVAL = 30.0  # seconds between two warnings, of all threads
 SIGNAL_INTERVAL = 0.25  # seconds between two checks for Ctrl-C
 
 _log = logging.getLogger(__name__)
+_limit = SimpleNamespace(seconds=math.inf)  # for all threads and clouds
+
+
+@contextmanager
+def limit_waits(seconds: float = LOOK_TIMEOUT) -> Iterator[None]:
+    """Let each call of this process give up after about so many seconds. Enter it before the first call."""
+    former = _limit.seconds
+    _limit.seconds = seconds
+    try:
+        yield
+    finally:
+        _limit.seconds = former
+
+
+def limit_answer_time(seconds: float) -> float:
+    """Return how long to wait for one answer: `seconds`, or less if two attempts would exceed `limit_waits`."""
+    return float(min(seconds, _limit.seconds / 2))
 
 
 class Retries:
@@ -88,7 +108,7 @@ class Retries:
         is_offline = fault is Fault.NO_ANSWER and not self._was_connected
         if is_offline or where in self._timed_out:
             raise error
-        timeout = min(self._timeout, NOT_READY_TIMEOUT) if fault is Fault.NOT_READY else self._timeout
+        timeout = min(self._timeout, _limit.seconds, NOT_READY_TIMEOUT if fault is Fault.NOT_READY else math.inf)
         if waited >= timeout:
             self._timed_out.add(where)
             self._was_connected = fault is not Fault.NO_ANSWER

@@ -273,9 +273,10 @@ class CloudProvider(ABC, Generic[AnyApi, Context]):
             self.put_control_back(parse_control({"name": self.cluster.name, "uid": uid, "phase": DESTROYED}))
         control.retire(self._objects, self.cluster.name)
 
-    def estimate_remains(self, left: Sequence[Resource]) -> Cost:
+    def estimate_remains(self, left: Sequence[Resource], *, with_machines: bool = True) -> Cost:
+        machines = self.instances() if with_machines else ()
         return estimate_with_machines(
-            self.cluster, self.instances(), lambda cluster: replace(self, cluster=cluster).estimate_cost(left)
+            self.cluster, machines, lambda cluster: replace(self, cluster=cluster).estimate_cost(left)
         )
 
     def find_lost_uid(self) -> str | None:

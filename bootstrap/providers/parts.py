@@ -35,11 +35,15 @@ class UnlistedMachines(Unlisted):
 
 
 class Part(NamedTuple):
-    """One listing. `stand_in` takes its place if it fails; with None, `down` cannot start without it."""
+    """One listing. `stand_in` takes its place if it fails; with None, `down` cannot start without it.
+
+    If it fails, the narrower listings in `billed` still find those of its resources that cost money.
+    """
 
     name: str
     read: Callable[[], Iterable[Resource]]
     stand_in: type[Unlisted] | None = Unlisted
+    billed: Sequence[Callable[[], Iterable[Resource]]] = ()
 
     def read_or_stand_in(self) -> list[Resource]:
         try:
@@ -47,7 +51,13 @@ class Part(NamedTuple):
         except BootstrapError as error:
             if self.stand_in is None or isinstance(error, InterruptedRun):
                 raise
-            return [self.stand_in(self.name, error=error)]
+            return [self.stand_in(self.name, error=error), *self._read_billed()]
+
+    def _read_billed(self) -> list[Resource]:
+        resources: list[Resource] = []
+        for read in self.billed:
+            resources += Part(self.name, read).read_or_stand_in()
+        return [resource for resource in resources if not isinstance(resource, Unlisted)]
 
 
 @runtime_checkable

@@ -17,8 +17,8 @@ from bootstrap.providers.base import Instance
 class PricesRemains(Protocol):
     """A provider whose cloud bills what `down` could not delete."""
 
-    def estimate_remains(self, left: Sequence[Resource]) -> Cost:
-        """Return the cost of these resources, and of the machines that still run."""
+    def estimate_remains(self, left: Sequence[Resource], *, with_machines: bool = True) -> Cost:
+        """Return the cost of these resources, and of the machines that still run. Only the latter need the cloud."""
 
 
 def estimate_with_machines(cluster: Cluster, machines: Iterable[Instance], estimate: Callable[[Cluster], Cost]) -> Cost:

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from bootstrap.cli.errors import lines
 from bootstrap.core.session import Session
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import BootstrapError, FailedTogether
 from bootstrap.providers.base import LockInfo
 from tests.cli.conftest import Invoke, document, list_steps
 from tests.cli.world import World
@@ -142,3 +143,17 @@ def test_commands_in_hints_name_the_inventory(
 
     assert f"hint: {printed.format(file=file)}\n" in invoke("status", file).stderr
     assert document(invoke("status", file, "-o", "json"))["error"]["fix"] == printed.format(file=file)
+
+
+def test_one_cause_is_said_once() -> None:
+    renew = "log in, then run the same command again to continue"
+    expired = [BootstrapError(f"expired ({name})", where=name, fix=renew, code="E120") for name in ("ec2", "ec2", "s3")]
+    full = [BootstrapError("no space", where=name, fix="free some") for name in ("m1", "m2")]
+
+    assert list(lines(FailedTogether(tuple(expired)))) == ["error: ec2: expired (ec2)", f"hint: {renew}"]
+    assert list(lines(FailedTogether((*full, BootstrapError("no inodes", where="m3", fix="free some"))))) == [
+        "error: m1, m2: no space",
+        "error: m3: no inodes",
+        "hint: free some",
+        "hint: run the same command again to continue",
+    ]

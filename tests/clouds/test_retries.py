@@ -4,7 +4,15 @@ import pytest
 
 from bootstrap.clouds import Fault
 from bootstrap.clouds.aws import AwsError
-from bootstrap.clouds.retries import MAX_PAUSE, NOT_READY_TIMEOUT, SHORT_TIMEOUT, TIMEOUT, Retries
+from bootstrap.clouds.retries import (
+    MAX_PAUSE,
+    NOT_READY_TIMEOUT,
+    SHORT_TIMEOUT,
+    TIMEOUT,
+    Retries,
+    limit_answer_time,
+    limit_waits,
+)
 from bootstrap.errors import InterruptedRun
 from bootstrap.stopping import set_stopping
 from tests.fakes.clock import FakeClock
@@ -86,3 +94,11 @@ def test_after_ctrl_c_a_call_survives_only_a_short_fault():
         set_stopping(stopping=False)
 
     assert cloud.clock.now() < 2 * SHORT_TIMEOUT
+
+
+def test_a_command_that_only_looks_gives_up_after_half_a_minute():
+    with limit_waits():
+        assert 30 <= Cloud().time_to_fail(Fault.NO_ANSWER) <= 30 + MAX_PAUSE
+        assert limit_answer_time(60) == 15
+    assert Cloud().call(Fault.NO_ANSWER, 100) == "answer"
+    assert limit_answer_time(60) == 60

@@ -7,6 +7,7 @@ from dataclasses import replace
 from unittest.mock import Mock, patch
 
 import pytest
+from botocore.exceptions import ClientError
 
 from bootstrap.cli.commands.down import _report_remains
 from bootstrap.clouds.aws import Aws
@@ -26,6 +27,7 @@ from tests.simulators.gcp.project import FakeGcp
 pytestmark = [pytest.mark.process, pytest.mark.long]
 BILLED = {"nat-gateway", "load-balancer", "router", "forwarding-rule", "address"}
 HTTPS = Https("managers", load_balancer=True)
+DENIAL = BootstrapError("a policy denies it")
 BACKUP = "prod/backup/20260101T000000Z-0123abcd.tar"
 
 
@@ -130,8 +132,37 @@ def test_a_gateway_that_is_left_is_priced(account):
 
     assert list_kinds(account) == {"nat-gateway", "internet-gateway", "subnet", "vpc", "control", "bucket"}
     assert "  nat-gateway prod-a (failed: a policy denies it)\n" in words
-    assert "(skipped: nat-gateway/prod-a failed)" in words
+    assert "    vpc prod\n" in words.partition("  skipped:\n")[2]
     assert 30 < int(words.rpartition(": ")[2].split()[0]) < 50
+
+    with refuse(account, "nat-gateway"), patch.object(AwsProvider, "instances", side_effect=[[], DENIAL]):
+        _, words = fail_down(account)
+    assert 30 < int(words.partition("cost: at least ")[2].split()[0]) < 50
+
+
+@pytest.mark.parametrize("account", ["aws"], indirect=True)
+@pytest.mark.parametrize("listing", ["describe_subnets", "describe_addresses"])
+def test_gateways_are_deleted_although_another_listing_of_the_network_is_denied(account, listing):
+    aws = account.provider.api
+    denial = ClientError({"Error": {"Code": "UnauthorizedOperation"}}, listing)
+
+    with patch.object(aws._client("ec2"), listing, side_effect=denial):
+        _, words = fail_down(account)
+
+    assert {raw["State"] for raw in aws.call("ec2", "describe_nat_gateways")["NatGateways"]} == {"deleted"}
+    assert "nat-gateway" not in words
+    assert not list_kinds(account) & {"vpc-endpoint", "load-balancer"}
+    account.down()
+    assert not list_kinds(account)
+    assert not aws.call("ec2", "describe_addresses")["Addresses"]
+
+
+@pytest.mark.parametrize("account", ["gcp"], indirect=True)
+def test_cloud_nat_is_deleted_although_the_network_is_not_listed(account):
+    with patch("bootstrap.providers.gcp.provider.existing_network", side_effect=DENIAL):
+        fail_down(account)
+
+    assert list_kinds(account) == {"vpc-network", "subnetwork", "control", "bucket"}
 
 
 @pytest.mark.parametrize("account", ["aws"], indirect=True)

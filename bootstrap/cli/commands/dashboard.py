@@ -21,6 +21,7 @@ from bootstrap.cli.dashboard.browser import name_program, open_browser
 from bootstrap.cli.dashboard.server import Server
 from bootstrap.cli.options import default_file, option, refuse_questions, verb
 from bootstrap.cli.run import Run
+from bootstrap.clouds.retries import limit_waits
 from bootstrap.core.session import Session
 
 
@@ -44,6 +45,7 @@ def command(run: Run, files: Sequence[Path], port: int, no_open: bool) -> None:
     Without sudo, $BROWSER selects the browser. On a machine without a desktop, add `--port 8470`, run
     `ssh -L 8470:127.0.0.1:8470 MACHINE` on your own, and open the printed address.
     """
+    click.get_current_context().with_resource(limit_waits())
     sessions = [run.open(file) for file in dict.fromkeys(files or [default_file()])]
     board = Board(sessions, partial(_reopen, run), name_program())
     with Server(board, port) as server:

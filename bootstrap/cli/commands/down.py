@@ -21,10 +21,11 @@ from bootstrap.cli.console import RunConsole
 from bootstrap.cli.docker_context import context_name
 from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
-from bootstrap.cli.show.summary import count_doomed, describe_total
+from bootstrap.cli.show.summary import count_doomed, describe_least, describe_total
 from bootstrap.core.phases.down import Deletion, Remains, delete_cluster
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Cluster
+from bootstrap.model.resource import Resource
 from bootstrap.providers.disks import Disk
 from bootstrap.providers.logs import KIND as LOGS
 
@@ -79,17 +80,38 @@ def _report_result(run: Run, cluster: Cluster, deletion: Deletion, *, purge: boo
 def _report_remains(run: Run, cluster: Cluster, remains: Remains) -> None:
     """Store the list of what is left, with the reasons and the cost. It is printed after the error."""
     lines = []
-    for reason, resources in remains.resources.items():
-        names = ", ".join(f"{resource.kind} {resource.name}" for resource in resources)
-        lines.append(f"  {names} ({reason})")
-    if remains.cost and remains.cost.items:
-        lines.append(f"their estimated cost: {describe_total(remains.cost)}")
-    elif remains.cost:
-        lines.append("their estimated cost: nothing, apart from what the bucket stores")
-    elif cluster.outline.on_cloud:
-        lines.append("their cost is unknown, because the cloud has not listed all of them")
-    if remains.resources:
-        run.leftovers = "\n".join([f"these parts of {cluster.name} are left:", *lines])
+    for reason, resources in remains.failed.items():
+        lines.append(f"  {'; '.join(_name_by_kind(resources))} (failed: {reason})")
+    if remains.skipped:
+        lines.append("  skipped:")
+        lines += [f"    {names}" for names in _name_by_kind(remains.skipped)]
+    if not lines:
+        return
+    if cluster.outline.on_cloud:
+        lines.append(_describe_cost(remains))
+    run.leftovers = "\n".join([f"these parts of {cluster.name} are left:", *lines])
+
+
+def _name_by_kind(resources: Sequence[Resource]) -> list[str]:
+    """Return a text such as `subnet prod-a, prod-b` for each kind."""
+    names: dict[str, list[str]] = {}
+    for resource in resources:
+        names.setdefault(resource.kind, []).append(resource.name)
+    return [f"{kind} {', '.join(sorted(of_kind))}" for kind, of_kind in names.items()]
+
+
+def _describe_cost(remains: Remains) -> str:
+    """Return the line with the cost of what is left. If a listing or a price is missing, it has a lower bound."""
+    cost = remains.cost
+    gap = "the cloud has not listed all of them"
+    if cost and remains.is_complete:
+        if not cost.unpriced:
+            total = describe_total(cost) if cost.items else "nothing, apart from what the bucket stores"
+            return f"their estimated cost: {total}"
+        gap = f"there is no price for {', '.join(cost.unpriced)}"
+    if cost and cost.totals:
+        return f"their estimated cost: at least {describe_least(cost)}; {gap}"
+    return f"their cost is unknown, because {gap}"
 
 
 def _warn_of_data(run: Run, deletion: Deletion, *, purge: bool) -> None:

@@ -23,6 +23,7 @@ from bootstrap.cli.run import Run
 from bootstrap.cli.show import services as service_tables
 from bootstrap.cli.show import status
 from bootstrap.cli.show.tables import width
+from bootstrap.clouds.retries import LOOK_TIMEOUT, limit_waits
 from bootstrap.core.health.resources import with_resources
 from bootstrap.core.health.services import read_workload, with_service_findings, with_services
 from bootstrap.core.health.status import Survey
@@ -57,6 +58,7 @@ def command(run: Run, file: Path, *, check: bool, wait: float | None, watch: boo
     """
     if watch and (run.json or check or wait is not None):
         raise click.UsageError("--watch cannot be combined with -o json, --check or --wait")
+    click.get_current_context().with_resource(limit_waits(max(LOOK_TIMEOUT, wait or 0)))
     session = run.open(file)
     show = service_tables.text if services else status.text
 

@@ -118,6 +118,12 @@ def describe_total(cost: Cost, former: Cost | None = None) -> str:
     return f"{text}; before: {'about the same' if before == _format_totals(cost) else before}"
 
 
+def describe_least(cost: Cost) -> str:
+    """Return a text such as `110 USD a month`, with the lowest sum of the items that have a price."""
+    sums = (f"{_format_span(Span(total.least, total.least))} {currency}" for currency, total in cost.totals.items())
+    return f"{' and '.join(sums)} a month"
+
+
 def _format_totals(cost: Cost) -> str:
     return " and ".join(f"{_format_span(total)} {currency}" for currency, total in cost.totals.items())
 

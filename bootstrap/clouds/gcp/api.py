@@ -24,7 +24,7 @@ from bootstrap.awaiting import awaiting
 from bootstrap.clouds import Answer, CloudError, Fault, install_command
 from bootstrap.clouds.gcp.errors import LOGIN_HINT, RERUN_HINT, GcpError, explain_error
 from bootstrap.clouds.reads import Reads
-from bootstrap.clouds.retries import Retries
+from bootstrap.clouds.retries import Retries, limit_answer_time
 from bootstrap.errors import BootstrapError
 
 SDK = "google-cloud-compute>=1.51"  # the same version as in pyproject.toml
@@ -184,7 +184,7 @@ class Gcp:
         def start(request: Mapping[str, Any]) -> Any:
             self.before_change()
             with _translate_call_errors(where, self.project):
-                return call.method(client, request=request, timeout=REQUEST_TIMEOUT, retry=None)
+                return call.method(client, request=request, timeout=limit_answer_time(REQUEST_TIMEOUT), retry=None)
 
         def send() -> dict[str, Any]:
             request = {**fields, **more}
@@ -234,7 +234,7 @@ class Gcp:
         def send() -> Reply:
             if changes:
                 self.before_change()
-            timeout = (CONNECT_TIMEOUT, WAIT_TIMEOUT if waits else REQUEST_TIMEOUT)
+            timeout = (CONNECT_TIMEOUT, WAIT_TIMEOUT if waits else limit_answer_time(REQUEST_TIMEOUT))
             answer = session.request(method, url, params=query, timeout=timeout, **payload)
             if answer.status_code >= 400:
                 raise _rest_error(answer.status_code, answer.content, where, self.project)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from bootstrap.clouds import CloudError, Fault
+from bootstrap.clouds import USE_OPERATOR, CloudError, Fault
 
 RERUN_HINT = "run the same command again to continue"
 LOGIN_COMMAND = "gcloud auth login --update-adc"  # logs in both `gcloud`, for its tunnels, and Google's libraries
@@ -156,7 +156,8 @@ def _advise_on_call(error: GcpError) -> tuple[str, str]:
     if error.status == 403:
         if error.reason in _SCOPES:
             return LOGIN_HINT, "gcp_denied"
-        return f"grant the roles that `bootstrap iam FILE` prints, then {RERUN_HINT}", "gcp_denied"
+        fix = f"{USE_OPERATOR}; only to the operator, grant the roles that `bootstrap iam FILE` prints"
+        return f"{fix}, then {RERUN_HINT}", "gcp_denied"
     if error.in_use:
         fix = f"delete or detach the resource that uses it, then {RERUN_HINT}"
     elif error.exists:

@@ -36,10 +36,12 @@ class Deletion(NamedTuple):
 
 
 class Remains(NamedTuple):
-    """What an unfinished `down` has left. `cost` is None without a cloud, or if the cloud has not listed all."""
+    """What an unfinished `down` has left. `cost` is None without a cloud."""
 
-    resources: Mapping[str, Sequence[Resource]]  # by the reason why they are left
+    failed: Mapping[str, Sequence[Resource]]  # by the reason
+    skipped: Sequence[Resource]
     cost: Cost | None
+    is_complete: bool  # whether the cloud has listed all that is left, so that `cost` lacks nothing
 
 
 def delete_cluster(
@@ -72,11 +74,11 @@ def delete_cluster(
             with console.progress as progress:
                 session.provider.retire()  # from here on no machine joins, and `up` refuses until `down` has finished
                 reach("down.retired")
-                left: dict[str, list[Resource]] = {}
+                left: list[ChangeFailed | ChangeSkipped] = []
                 try:
                     progress.follow(_collect_left(session.apply(plan, parallel=console.parallel), left), finish=True)
                 except (FailedTogether, InterruptedRun):
-                    report_remains(Remains(left, _estimate_cost(session, left)))
+                    report_remains(_find_remains(session, left))
                     raise
             reach("down.applied")
         # On a cloud, fail if machines with the cluster's name remain, such as those of an earlier cluster of that name.
@@ -99,22 +101,35 @@ def _list_disks(session: Session, console: Console, plan: Plan) -> list[Disk]:
     return [resource.disk for resource in resources if isinstance(resource, PurgedDisk) and resource.disk]
 
 
-def _collect_left(events: Iterator[Event], left: dict[str, list[Resource]]) -> Iterator[Event]:
-    """Yield the events, and add each resource that is not deleted to `left`, by the reason."""
+def _collect_left(events: Iterator[Event], left: list[ChangeFailed | ChangeSkipped]) -> Iterator[Event]:
+    """Yield the events, and add those of resources that are not deleted to `left`."""
     for event in events:
-        if isinstance(event, ChangeFailed):
-            left.setdefault(f"failed: {event.error.what}", []).append(event.change.resource)
-        elif isinstance(event, ChangeSkipped):
-            left.setdefault(f"skipped: {event.because}", []).append(event.change.resource)
+        if isinstance(event, ChangeFailed | ChangeSkipped):
+            left.append(event)
         yield event
 
 
-def _estimate_cost(session: Session, left: Mapping[str, Sequence[Resource]]) -> Cost | None:
-    resources = [resource for group in left.values() for resource in group]
-    if not isinstance(session.provider, PricesRemains) or list_unlisted(resources):
-        return None
-    try:
-        return in_background(partial(session.provider.estimate_remains, resources), "remains").result(LIST_TIMEOUT)
-    except Exception:  # nothing may replace the error of the run
-        logging.getLogger(__name__).debug("the cluster's machines could not be listed", exc_info=True)
-        return None
+def _find_remains(session: Session, left: Sequence[ChangeFailed | ChangeSkipped]) -> Remains:
+    reasons: dict[tuple[str, str], str] = {}  # by cause
+    failed: dict[str, list[Resource]] = {}
+    skipped = []
+    for event in left:
+        if isinstance(event, ChangeFailed):
+            reason = reasons.setdefault(event.error.cause, event.error.what)
+            failed.setdefault(reason, []).append(event.change.resource)
+        else:
+            skipped.append(event.change.resource)
+    return Remains(failed, skipped, *_estimate_cost(session, [event.change.resource for event in left]))
+
+
+def _estimate_cost(session: Session, left: Sequence[Resource]) -> tuple[Cost | None, bool]:
+    """Return the cost of what is known to be left, and whether that is all."""
+    if not isinstance(session.provider, PricesRemains):
+        return None, False
+    for with_machines in (True, False):
+        estimate = partial(session.provider.estimate_remains, left, with_machines=with_machines)
+        try:
+            return in_background(estimate, "remains").result(LIST_TIMEOUT), with_machines and not list_unlisted(left)
+        except Exception:  # nothing may replace the error of the run
+            logging.getLogger(__name__).debug("the cost of what is left could not be estimated", exc_info=True)
+    return None, False

@@ -282,7 +282,7 @@ class _Progress:
         for key, change in self._changes.items():
             if key not in self._done and key not in self._errors:
                 causes = self._causes.get(steps(change)[-1], self._errors)
-                because = "interrupted" if self.interrupted else f"{', '.join(sorted(causes))} failed"
+                because = "interrupted" if self.interrupted else f"{_name_causes(sorted(causes))} failed"
                 half = "deleted but not created again yet: " if key in self._began else ""
                 yield ChangeSkipped(change, half + because)
 
@@ -295,6 +295,10 @@ class _Progress:
             raise FailedTogether(tuple(self._errors.values()), alone=alone, keys=self._errors) from interruption
         if interruption is not None:
             raise interruption
+
+
+def _name_causes(keys: list[str]) -> str:
+    return ", ".join(keys) if len(keys) <= 2 else f"{keys[0]} and {len(keys) - 1} more"
 
 
 def verb_of(action: Action, part: Part) -> str:

@@ -46,7 +46,11 @@ def note_new_addresses(plan: Plan, cluster: Cluster, control: Control | None) ->
     """Yield a note for each outgoing address that a running cluster gets."""
     if not control or control["phase"] != FORMED:
         return
-    fix = f"if others allow the cluster by its addresses, add the new ones; `bootstrap status {cluster.file} -o json` lists `nat_addresses`"
+    fix = (
+        "if others allow the cluster by its addresses, add the new ones; "
+        f"`bootstrap status {cluster.file} -o json` lists those of NAT as `nat_addresses`, "
+        "but not those of public machines, which change with each replacement"
+    )
     for change in plan.changes:
         resource = change.resource
         if change.action is Action.DELETE or not isinstance(resource, GivesAddress):

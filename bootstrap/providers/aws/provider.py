@@ -74,8 +74,14 @@ from bootstrap.providers.aws.machines.launch_templates import (
 from bootstrap.providers.aws.machines.scaling_groups import ScalingGroup
 from bootstrap.providers.aws.machines.volumes import AwsDisks, find_disks
 from bootstrap.providers.aws.network import existing_network, wanted_network
-from bootstrap.providers.aws.network.load_balancer import existing_balancer, find_balancer, wanted_balancer
+from bootstrap.providers.aws.network.load_balancer import (
+    existing_balancer,
+    find_balancer,
+    list_balancer_alone,
+    wanted_balancer,
+)
 from bootstrap.providers.aws.network.quotas import check_network_quotas
+from bootstrap.providers.aws.network.routes import list_endpoints_alone, list_nat_alone
 from bootstrap.providers.aws.network.vpc_check import check_subnets
 from bootstrap.providers.aws.policies import Scope
 from bootstrap.providers.aws.roles import existing_roles, wanted_roles
@@ -223,10 +229,18 @@ class AwsProvider(CloudProvider[Aws, AwsContext], AwsDisks):
             Part("machines", lambda: self._hosts_to_delete(context), UnlistedMachines),  # first: it takes longest
             Part("groups", lambda: existing_groups(context, self.control), UnlistedMachines),
             Part("lost-control", lambda: self._lost_control(purge=purge), None),
-            Part("network", lambda: existing_network(context)),
+            Part(
+                "network",
+                lambda: existing_network(context),
+                billed=(lambda: list_nat_alone(context), lambda: list_endpoints_alone(context)),
+            ),
             *list_prerequisites(self.cluster, context, purge=purge),
             Part("templates", lambda: existing_templates(context)),
-            Part("load-balancer", lambda: existing_balancer(self.cluster, context)),
+            Part(
+                "load-balancer",
+                lambda: existing_balancer(self.cluster, context),
+                billed=(lambda: list_balancer_alone(context),),
+            ),
             Part("disks", lambda: self._existing_for_disks(context, purge=purge)),
             Part("logs", lambda: logs.existing_group(context) if purge and self.cluster.logs_in_cloud else ()),
             Part("scripts", self._render_early),

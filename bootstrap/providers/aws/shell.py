@@ -11,6 +11,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
+from bootstrap.clouds.aws import POLICY_HINT
 from bootstrap.errors import BootstrapError
 from bootstrap.providers.aws.runner import SsmRunner
 from bootstrap.remote.openssh import ignore_ctrl_c
@@ -74,7 +75,7 @@ def open_terminal(runner: SsmRunner, argv: Sequence[str]) -> int:
         raise BootstrapError("`aws` is not installed", where="this machine", fix=fix, code="tool_missing") from error
     if argv and code in AWS_FAILURES:
         fix = (
-            "if access was denied, attach the policy that `bootstrap iam FILE` prints now, which allows the document "
+            f"if access was denied, {POLICY_HINT} now, which allows the document "
             "AWS-StartInteractiveCommand; a command after -- needs neither that nor the Session Manager plugin"
         )
         raise BootstrapError(

@@ -12,7 +12,7 @@ from difflib import SequenceMatcher
 from functools import partial
 from typing import Any
 
-from bootstrap.clouds import or_none
+from bootstrap.clouds import ONLY_IF_NEW, or_none
 from bootstrap.clouds.gcp.api import Gcp
 from bootstrap.clouds.gcp.errors import APIS, GcpError
 from bootstrap.errors import BootstrapError
@@ -141,7 +141,7 @@ def _check_locations(cluster: Cluster, gcp: Gcp) -> Iterator[Finding]:
         regions = sorted(filter(_REGION.fullmatch, allowed - denied))
         nearest = max(regions, key=lambda name: SequenceMatcher(None, name, gcp.region).ratio(), default="")
         change = f"write `region: {nearest}`" if nearest else "choose another region"
-        yield fail("region", f"{what} {gcp.region}", f"{change}, or {ask}", code="gcp_policy")
+        yield fail("region", f"{what} {gcp.region}", f"{ask}, or, {ONLY_IF_NEW}, {change}", code="gcp_policy")
     elif zones := [zone for zone in cluster.zones if f"{gcp.region}-{zone}" in denied]:
         fix = f"remove it from gcp.network.zones, or {ask}"
         yield fail("region", f"{what} zone {', '.join(zones)}", fix, code="gcp_policy")

@@ -90,7 +90,7 @@ from bootstrap.providers.gcp.network.load_balancer import (
 )
 from bootstrap.providers.gcp.network.open_rules import check_open_rules, wanted_denial
 from bootstrap.providers.gcp.network.quotas import check_network_quotas, list_checked_metrics
-from bootstrap.providers.gcp.network.vpc import existing_network, wanted_network
+from bootstrap.providers.gcp.network.vpc import existing_network, existing_routers, wanted_network
 from bootstrap.providers.gcp.policies import list_limits, policies
 from bootstrap.providers.gcp.runner import SshAccess
 from bootstrap.providers.gcp.state.bucket import (
@@ -302,7 +302,7 @@ class GcpProvider(CloudProvider[Gcp, GcpContext]):
             Part("bucket", lambda: existing_bucket(context, self._bucket, purge=purge), None),
             Part("control", lambda: existing_control(cluster.name, context.uid, self._bucket, purge=purge), None),
             Part("lost-control", lambda: self._lost_control(purge=purge), None),
-            Part("network", lambda: existing_network(context)),
+            Part("network", lambda: existing_network(context), billed=(lambda: existing_routers(context),)),
             Part("service-accounts", lambda: existing_accounts(cluster, context)),
             Part("firewall-rules", lambda: existing_rules(cluster, context)),
             Part("bucket-access", lambda: existing_access(context, self._bucket)),

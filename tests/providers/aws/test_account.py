@@ -286,7 +286,7 @@ def test_plan_and_status_say_that_access_is_denied(denied: Session) -> None:
     assert status["problems"] == [{**note, "needs_action": True}]
     assert [advice for advice in ("--wait", "recover") if advice in json.dumps(status["notes"])] == []
     assert re.search(r"access to the managers is denied.*not authorized", note["message"])
-    assert note["fix"].startswith("attach the policy that `bootstrap iam")
+    assert "attach the policy that `bootstrap iam" in note["fix"]
 
 
 @pytest.mark.long

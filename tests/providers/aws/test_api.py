@@ -10,6 +10,7 @@ import tomllib
 from datetime import UTC, datetime, timedelta
 from hashlib import sha1
 from pathlib import Path
+from unittest.mock import Mock, patch
 
 import pytest
 from botocore.exceptions import (
@@ -234,7 +235,10 @@ def test_another_run_is_advised_only_if_the_error_passes(code: str, status: int,
 @pytest.mark.parametrize(
     ("why", "advice"),
     [
-        ("with an explicit deny in a service control policy: arn:aws:organizations::1:policy/p", "set `aws.region`"),
+        (
+            "with an explicit deny in a service control policy: arn:aws:organizations::1:policy/p",
+            "ask an administrator",
+        ),
         ("because no service control policy allows the ec2:CreateVpc action", "organization's policy"),
         ("with an explicit deny in a resource control policy", "organization's policy"),
         ("with an explicit deny in an identity-based policy", "change the identity-based policy"),
@@ -251,6 +255,24 @@ def test_our_policy_is_advised_only_if_it_can_help(why: str, advice: str) -> Non
 
     assert (caught.value.code, advice in caught.value.fix) == ("aws_denied", True)
     assert ("bootstrap iam" in caught.value.fix) is (advice == "attach the policy")
+    assert caught.value.fix.startswith("use the operator's role") is (advice == "attach the policy")
+
+
+def test_another_region_is_not_advised_once_the_cluster_has_state() -> None:
+    message = "not authorized with an explicit deny in a service control policy"
+    denial = ClientError({"Error": {"Code": "UnauthorizedOperation", "Message": message}}, "DescribeVpcs")
+    client = Mock(**{"describe_vpcs.side_effect": denial, "get_object.return_value": {}})
+    aws = Aws("eu-central-1")
+
+    def advise() -> str:
+        with pytest.raises(AwsError) as caught:
+            aws.call("ec2", "describe_vpcs")
+        return caught.value.fix
+
+    with patch.object(aws, "_client", return_value=client):
+        assert "only if nothing of the cluster has been created yet" in advise().partition("set `aws.region`")[0]
+        aws.call("s3", "get_object", Bucket="state", Key="prod/control.json")
+        assert "region" not in advise()
 
 
 def test_a_call_that_an_old_boto3_lacks_names_the_upgrade() -> None:

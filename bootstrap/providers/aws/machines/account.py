@@ -14,6 +14,7 @@ from functools import partial
 from math import ceil
 from typing import Any
 
+from bootstrap.clouds import ONLY_IF_NEW
 from bootstrap.clouds.aws import Aws, AwsError
 from bootstrap.model.cluster import Cluster, Pool
 from bootstrap.model.finding import Finding, fail, ok, warn
@@ -87,7 +88,7 @@ def _check_quota(
     if least <= free:
         return warn("quota", what, f"list smaller types first, or {request(total)}{trial or ''}")
     if trial is None:
-        fix = f"{request(total)}; if AWS declines, ask AWS Support, or try another region, which has its own quota"
+        fix = f"{request(total)}; if AWS declines, ask AWS Support, or, {ONLY_IF_NEW}, try another region"
     else:
         fix = f"remove machines with {least - free} vCPUs from the inventory, or {request(total)}{trial}"
     return fail("quota", what, fix)

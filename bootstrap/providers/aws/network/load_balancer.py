@@ -185,6 +185,14 @@ def existing_balancer(cluster: Cluster, context: AwsContext) -> list[Resource]:
     return list_in_parallel([lambda: _existing(context), *targets])
 
 
+def list_balancer_alone(context: AwsContext) -> list[Resource]:
+    """Return the load balancer for a `down` that cannot list its details. Its subnets are IDs, for the price."""
+    if not (balancer := find_balancer(context)):
+        return []
+    subnets = tuple(_subnet_ids(balancer))
+    return [LoadBalancer(name=balancer["LoadBalancerName"], subnets=subnets, listeners={}, context=context)]
+
+
 def find_balancer(context: AwsContext) -> dict[str, Any] | None:
     """Return AWS's description of the cluster's load balancer, or None."""
     return find_named(context, "LoadBalancer", aws_balancer(context.cluster))

@@ -15,10 +15,11 @@ the cluster's resources of one type. `call_when_ready` and `delete_when_unused` 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, ClassVar
 
+from bootstrap.clouds.aws import AwsError
 from bootstrap.errors import BootstrapError
 from bootstrap.model.resource import Resource, Stage
 from bootstrap.providers.aws.context import (
@@ -106,6 +107,7 @@ class NatGateway(Ec2Resource):
 
     zone: str
     ready: bool = True
+    keeps_address: bool = field(default=False, compare=False, repr=False)  # addresses cannot be listed at the moment
 
     @property
     def after(self) -> tuple[str, ...]:
@@ -135,7 +137,7 @@ class NatGateway(Ec2Resource):
         for gateway in self._found():
             delete_when_unused(self.context, "delete_nat_gateway", NatGatewayId=gateway["NatGatewayId"])
         self._wait_until(lambda: self._states() <= {"deleted", "failed"})
-        for address in self._addresses():
+        for address in () if self.keeps_address else self._addresses():
             delete_when_unused(self.context, "release_address", AllocationId=address["AllocationId"])
 
     def _create_gateway(self, address: str) -> str:
@@ -174,6 +176,21 @@ def existing_gateways(context: AwsContext, find_all: FindAll) -> list[Resource]:
         is_ready = ready.get(name, False) and addresses.count(name) == 1
         gateways.append(NatGateway(name, zone, ready=is_ready, context=context))
     return gateways
+
+
+def list_nat_alone(context: AwsContext) -> list[Resource]:
+    """Return the NAT gateways for a `down` that cannot list the whole network, perhaps not even their addresses."""
+    names = set(find_names(context, NAT_GATEWAYS).values())
+    keeps_address = False
+    try:
+        names.update(find_names(context, ADDRESSES).values())
+    except AwsError:
+        keeps_address = True
+    prefix = f"{context.cluster}-"
+    return [
+        NatGateway(name, name.removeprefix(prefix), keeps_address=keeps_address, context=context)
+        for name in sorted(names)
+    ]
 
 
 @dataclass(frozen=True)
@@ -372,6 +389,16 @@ def existing_endpoints(context: AwsContext, find_all: FindAll) -> list[Resource]
             attached[attachment] = tuple(sorted(names[id_] for id_ in _ids(raw, key) if id_ in names))
         name = resource_name(ENDPOINTS, raw)
         endpoints.append(VpcEndpoint(name, str(raw["ServiceName"]), **attached, context=context))
+    return endpoints
+
+
+def list_endpoints_alone(context: AwsContext) -> list[Resource]:
+    """Return the endpoints for a `down` that cannot list the whole network. Their subnets are IDs, for the price."""
+    endpoints: list[Resource] = []
+    for raw in find_resources(context, ENDPOINTS):
+        name = resource_name(ENDPOINTS, raw)
+        subnets = tuple(_ids(raw, "SubnetIds"))
+        endpoints.append(VpcEndpoint(name, str(raw["ServiceName"]), subnets=subnets, context=context))
     return endpoints
 
 

@@ -16,7 +16,7 @@ from typing import Any
 
 from bootstrap.agent.protocol.names import BACKUP_SUFFIX
 from bootstrap.clouds import or_none
-from bootstrap.clouds.aws import AwsError
+from bootstrap.clouds.aws import POLICY_HINT, AwsError
 from bootstrap.model.finding import Finding, fail, ok
 from bootstrap.providers.aws.context import tag_list, tags_of
 from bootstrap.providers.aws.policies import Statement, deny, partition
@@ -82,7 +82,7 @@ def check_readers(s3: S3Bucket, cluster: str) -> Iterator[Finding]:
             raise
         if _is_in_account(s3, cluster):
             what = f"cannot check who can read the backups in {s3.name}: s3:GetBucketPolicy is denied"
-            yield fail(CHECK, what, "attach the policy that `bootstrap iam FILE` prints", code=EXPOSED)
+            yield fail(CHECK, what, POLICY_HINT, code=EXPOSED)
         return
     policy = json.loads(answer.get("Policy", "{}"))
     statements = _as_list(policy.get("Statement"))

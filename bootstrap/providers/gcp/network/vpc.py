@@ -154,9 +154,12 @@ def existing_network(context: GcpContext) -> list[Resource]:
         resources.append(Network(raw["name"], mtu=int(raw.get("mtu") or 1460), context=context))
     for raw in context.find_all(f"{context.region}/subnetworks"):
         resources.append(Subnetwork(raw["name"], cidr=raw["ipCidrRange"], context=context))
-    for raw in context.find_all(f"{context.region}/routers"):
-        resources.append(Router(raw["name"], nat=bool(raw.get("nats")), context=context))
-    return resources
+    return [*resources, *existing_routers(context)]
+
+
+def existing_routers(context: GcpContext) -> list[Resource]:
+    routers = context.find_all(f"{context.region}/routers")
+    return [Router(raw["name"], nat=bool(raw.get("nats")), context=context) for raw in routers]
 
 
 def network_url(project: str, name: str) -> str:
