@@ -92,7 +92,7 @@ class FailedTogether(BootstrapError):  # noqa: N818 - it contains several errors
             (error,) = errors
             super().__init__(error.what, where=error.where, fix=error.fix or rerun, code=error.code)
         else:
-            super().__init__(f"{len(errors)} steps failed: {'; '.join(map(str, merge_causes(errors)))}", fix=rerun)
+            super().__init__(f"{len(errors)} steps failed: {'; '.join(str(error) for error in errors)}", fix=rerun)
         self.errors = errors
         self.keys = frozenset(keys)
         self.alone = alone

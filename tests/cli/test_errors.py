@@ -73,8 +73,7 @@ def test_failures_of_parallel_steps_are_all_printed(invoke: Invoke, world: World
     result = invoke("up", file, "--yes", "--parallel", "16")
 
     assert result.exit_code == 1
-    assert "error: create host/prod-web-1: the cloud said no" in result.stderr
-    assert "error: create host/prod-dmz-1: the cloud said no" in result.stderr
+    assert "error: create host/prod-dmz-1, create host/prod-web-1: the cloud said no" in result.stderr
     assert "hint: run the same command again to continue" in result.stderr
 
     world.fails = frozenset()

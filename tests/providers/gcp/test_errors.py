@@ -198,7 +198,7 @@ def test_a_disk_that_the_machine_type_does_not_support_is_reported(
         (404, "notFound", "The resource 'billing-pool-web' was not found", "gcp_refused", "check that"),
         (409, "alreadyExists", "The resource exists", "gcp_refused", "delete or rename"),
         (400, "resourceInUseByAnotherResource", "It is used by 'x'", "gcp_refused", "delete or detach"),
-        (403, "forbidden", "Required permission for 'billing-pool-web'", "gcp_denied", "grant the roles"),
+        (403, "forbidden", "Required permission for 'billing-pool-web'", "gcp_denied", "use the operator's role"),
         (403, "BILLING_DISABLED", "Not possible", "gcp_billing", "enable billing"),
         (403, "accountDisabled", "The account is absent", "gcp_billing", "enable billing"),
         (403, "SECURITY_POLICY_VIOLATED", "Request is prohibited", "gcp_policy", "ask the administrators"),
