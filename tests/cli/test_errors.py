@@ -73,7 +73,9 @@ def test_failures_of_parallel_steps_are_all_printed(invoke: Invoke, world: World
     result = invoke("up", file, "--yes", "--parallel", "16")
 
     assert result.exit_code == 1
-    assert "error: create host/prod-dmz-1, create host/prod-web-1: the cloud said no" in result.stderr
+    (line,) = (line for line in result.stderr.splitlines() if line.startswith("error: "))
+    places = line.removeprefix("error: ").removesuffix(": the cloud said no")
+    assert sorted(places.split(", ")) == ["create host/prod-dmz-1", "create host/prod-web-1"]
     assert "hint: run the same command again to continue" in result.stderr
 
     world.fails = frozenset()
