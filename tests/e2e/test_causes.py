@@ -125,7 +125,7 @@ def assert_causes_are_named(face):
 
 @pytest.mark.parametrize("face", ["causes"], indirect=True)
 def test_why_tasks_fail_or_do_not_start(face):
-    write(face, BROKEN, small="10.77.0.0/29", twin="10.200.0.0/16")
+    write(face, BROKEN, small="10.77.0.0/29", twin="10.200.0.0/24")
     face.run("up", str(face.file), "--yes", "--no-wait")
     assert_causes_are_named(face)
 

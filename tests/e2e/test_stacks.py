@@ -85,9 +85,10 @@ def face(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Face]:
     face = Face(folder / "cluster.yml", env=own)
     face.file.write_text(text)
     try:
-        face.run("up", str(face.file), "--yes", "--no-wait")
+        assert face.json("up", "--yes", code=1)["error"]["code"] == "no_such_image"
         images.load(overlay.hosts("stacks"), images.image_tar(folder, images.SITE), "nginx:e2e")
         images.load([manager()], images.image_tar(folder, images.PROMETHEUS), "prometheus:e2e")
+        face.run("up", str(face.file), "--yes", "--no-wait")
         yield face
     finally:
         face.run("down", str(face.file), "--yes", code=None)
