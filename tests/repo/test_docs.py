@@ -44,7 +44,7 @@ CODES = (ROOT / "docs/reference/status.md").read_text(encoding="utf-8")
 NODE = "NODE is a node's name, an instance ID, or a node ID or its first characters."  # the page says it once
 SOURCES = {"env", "file", "command", "ssm", "gsm"}  # the keys of a secret, which the page explains once
 UPGRADING = ROOT / "docs/guides/upgrading.md"
-STORED_FORMATS = re.compile(r"(?ms)^## Stored formats$.*?(?=^## |\Z)")
+STORED_FORMATS = ROOT / "docs/contributing/formats.md"
 # Hex digits with a letter and a number, but not in code, where they are IDs in an example's output.
 COMMIT = re.compile(r"(?<![\w`-])(?=\d*[a-f])(?=[a-f]*\d)[0-9a-f]{7,40}(?![\w`-])")
 EARLIER_VERSION = re.compile(
@@ -312,7 +312,7 @@ def test_the_architecture_lists_the_layers_of_the_import_contracts(contract: str
 
 
 def test_the_files_that_the_architecture_names_exist() -> None:
-    page = (ROOT / "docs/design/architecture.md").read_text(encoding="utf-8")
+    page = "".join(path.read_text(encoding="utf-8") for path in (ROOT / "docs/design/architecture.md", STORED_FORMATS))
     paths = re.findall(r"`(\w+/[\w/]+\.py)`", page)
 
     assert "agent/leader/tokens.py" in paths
@@ -336,9 +336,9 @@ def test_messages_in_the_tables_of_symptoms_exist(name: str, example: str) -> No
 def test_only_the_stored_formats_name_commits() -> None:
     texts = {page: BLOCK.sub("", page.read_text(encoding="utf-8")) for page in DOCS}
     released = {COMMITS[version] for version in RELEASES}
-    outside = {page: STORED_FORMATS.sub("", text) for page, text in texts.items()}
+    outside = {page: text for page, text in texts.items() if page != STORED_FORMATS}
 
-    assert set(COMMIT.findall(texts[ROOT / "docs/design/architecture.md"])) >= released
+    assert set(COMMIT.findall(texts[STORED_FORMATS])) >= released
     assert not [(page.name, found) for page, text in outside.items() for found in COMMIT.findall(text)]
     assert not [(page.name, commit) for page, text in outside.items() for commit in released if commit in text]
 
@@ -364,9 +364,9 @@ def test_history_is_recognised(text: str, is_history: bool) -> None:
 
 
 def test_only_the_page_on_upgrading_mentions_earlier_versions() -> None:
-    """The stored formats and the pages for contributors are exempt, because they say what must stay compatible."""
+    """The pages for contributors are exempt, because they say what must stay compatible."""
     manual = [page for page in DOCS if page.name != "CONTRIBUTING.md" and page.parent.name != "contributing"]
-    texts = {page: STORED_FORMATS.sub("", page.read_text(encoding="utf-8")) for page in manual}
+    texts = {page: page.read_text(encoding="utf-8") for page in manual}
     found = {page: EARLIER_VERSION.findall(" ".join(text.split())) for page, text in texts.items()}
 
     assert found.pop(UPGRADING)
