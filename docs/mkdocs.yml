@@ -77,11 +77,13 @@ nav:
   - Design:
       - Architecture: design/architecture.md
       - Security: design/security.md
+      - Rare cases: design/rare-cases.md
       - Benchmarks: design/benchmarks.md
       - A year of changes: design/year.md
   - Contributing:
       - Running and writing tests: contributing/testing.md
       - Adding keys, features and providers: contributing/recipes.md
       - Terms in the code: contributing/terms.md
+      - Stored formats: contributing/formats.md
       - Writing the manual: contributing/manual.md
       - Making a release: contributing/releasing.md
