@@ -168,9 +168,8 @@ def test_what_has_broken_on_a_worker(face):
         assert (problem["node"], face.ssh(worker, "sh", "-c", connect, code=None)) == (worker, "")
         if code == "firewall_missing":
             face.run("status", str(face.file), "--check", code=3)
-            assert [check["id"] for check in face.json("doctor", code=3)["checks"] if check["result"] == "fail"] == [
-                "setup"
-            ]
+            checks = face.json("doctor", code=3)["checks"]
+            assert [check["id"] for check in checks if check["result"] == "fail"] == ["setup", "containers"]
             face.up()  # it blocks nothing
         run_cure(face, problem)
         face.healthy()
