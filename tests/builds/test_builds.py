@@ -127,7 +127,7 @@ def test_a_built_image_gives_its_services_their_volumes_without_any_node(laptop)
     cluster = laptop.session.cluster
     finder = PathFinder(DataSurvey.of(cluster, None, None, None, ()), print, pulls=False)
 
-    stack = finder.add_volumes(cluster.stacks[0], {}, {})
+    stack = finder.add_volumes(cluster.stacks[0], {}, {}, cluster.stacks[0].keeping)
 
     assert stack.mounts["worker"] == {"shop_anonymous.worker.files": "/files"}
     assert (stack.built, stack.texts[0].count(built["web"])) == (built, 2)

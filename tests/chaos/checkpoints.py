@@ -31,6 +31,7 @@ VERBS = {  # the changes of each kind of resource
     "agent-file": ("create",),
     "homes": ("update",),
     "tags": ("update",),
+    "unlisted": (),  # its deletion only fails
     "fabric": ("create", "update", "delete"),
     "control": ("create", "update", "delete"),
     "group": ("create", "update", "delete"),

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.linux, pytest.mark.process]
 # It records the limit and the command. While the file `slow` has lines, a download of packages times out.
 TIMEOUT = """#!/bin/sh
 shift 3
-echo "timeout $*" >>"$MACHINE/calls"
+printf '%s\\n' "timeout $*" >>"$MACHINE/calls"
 shift
 case $* in *--download*)
   if [ -s "$MACHINE/slow" ]; then

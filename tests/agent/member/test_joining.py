@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -419,7 +420,9 @@ def test_a_hook_interrupted_by_a_crash_runs_again(cluster: Cluster, worker: Host
     cluster.run(20)
     end_hooks(cluster, worker)
     assert count.read_text() == "x\n"
-    this_node.remember(worker.context, hooked=None)  # as a crash leaves it
+    this_node.remember(worker.context, hooked=None)  # as a crash during the hook leaves both
+    progress = Path(worker.context.paths.state, "post-join.json")
+    progress.write_text(json.dumps({**json.loads(progress.read_text()), "passed": []}))
     worker.restart()
     cluster.run(20)
     end_hooks(cluster, worker)
