@@ -143,7 +143,7 @@ def test_extended_services_env_files_secrets_and_variables(face: Face) -> None:
     assert inside("sample_web", secret) == CANARIES[0]
     status = face.healthy()  # without these variables, one of which is required
     assert status["problems"] == []
-    assert face.json("plan", code=2)["error"]["code"] == "E060"
+    assert "error[E060]" in face.run("plan", str(face.file), code=2).stderr
 
 
 def manager() -> HostRecord:
@@ -176,7 +176,7 @@ def test_a_private_image_needs_a_login(face: Face) -> None:
     face.file.write_text(f"{text[: text.index('stacks:')]}  metrics: {{}}\nstacks: {stacks}\n")
 
     error = face.json("up", "--yes", code=1)["error"]
-    assert (error["where"], "the login in `registries`" in error["fix"]) == ("stack private", True)
+    assert ("stack private" in error["what"], "the login in `registries`" in error["fix"]) == (True, True)
 
     login = f"registries: {{'{REGISTRY}': {{username: {images.LOGIN[0]}, password: {{file: password}}}}}}\n"
     face.file.write_text(face.file.read_text() + login)
