@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
+import click
 import pytest
 
 from bootstrap.agent.health import Problem, nodes
@@ -575,7 +576,9 @@ def test_status_asks_again_only_if_a_manager_has_failed(scene, monkeypatch, sile
     session = SimpleNamespace(survey=lambda doubted=(): asked.append(doubted) or survey, provider=None)
     run = SimpleNamespace(json=True, open=lambda _: session, emit=lambda *_: None)
 
-    inspect.unwrap(status_command.command.callback)(run, "FILE", check=False, wait=None, watch=False, services=False)
+    with click.Context(status_command.command):
+        callback = inspect.unwrap(status_command.command.callback)
+        callback(run, "FILE", check=False, wait=None, watch=False, services=False)
 
     assert asked == [(), [silent]][:surveys]
 
