@@ -187,15 +187,16 @@ def test_a_manager_that_its_group_terminates_is_not_in_the_plan(region: Region) 
 def test_a_termination_whose_answer_is_lost_is_not_sent_again(region: Region) -> None:
     """It has no client token, and AWS does not document that a repetition leaves the group's size unchanged."""
     one = region.open(MADE)
-    gone = next(machine for machine in one.instances() if machine.pool == "managers")
+    gone = next(machine for machine in one.instances() if machine.pool == "managers" and machine.state == "running")
     one.leave(gone, shrink=True)
     (change,) = region.plan(MADE).changes
     operation = "autoscaling:TerminateInstanceInAutoScalingGroup"
     region.cloud.faults.add(Fault("lost", operation, times=1))
+    earlier = len(region.cloud.calls)
 
     change.resource.delete()
 
-    assert [call.name for call in region.cloud.calls].count(operation) == 1
+    assert [call.name for call in region.cloud.calls[earlier:]].count(operation) == 1
 
 
 @pytest.mark.long
