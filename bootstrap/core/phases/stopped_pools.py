@@ -17,8 +17,9 @@ def require_node(session: Session, name: str) -> None:
     if service := _find_service(session, name):
         rules = service["constraints"]
     else:  # a migration is not deployed
-        stacks = session.cluster.stacks
-        rules = [rule for stack in stacks for short, rule in stack.constraints if f"{stack.name}_{short}" == name]
+        rules = []
+        for stack in session.cluster.stacks:
+            rules += [rule for short, rule in stack.constraints if f"{stack.name}_{short}" == name]
     facts = session.survey().facts(session.cluster)
     if pool := find_emptied_pool(facts, rules):
         raise _describe_refusal(facts, pool, name)

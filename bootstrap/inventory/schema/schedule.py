@@ -10,6 +10,8 @@ from bootstrap.inventory.schema.blocks import Block, Notation, Within, field, ki
 from bootstrap.inventory.schema.value_types import TextPattern
 
 _FULL_NAMES = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+# By each name, and by each start of it that has at least three letters.
+_DAY_NUMBERS = {name[:end]: number for number, name in enumerate(_FULL_NAMES) for end in range(3, len(name) + 1)}
 _DAYS_HINT = "write names of days, such as mon-fri or [mon, wed-sun]"
 _CLOCK = re.compile(r"([0-9]{1,2})(?::([0-5][0-9])(?::00)?)? ?([ap]m)?")
 
@@ -21,16 +23,12 @@ def _parse_days(text: str) -> list[str]:
     chosen: list[str] = []
     for part in text.lower().split(","):
         words = [word.strip() for word in part.split("-")]
-        ends = [index for word in words for index, name in enumerate(_FULL_NAMES) if _is_short_for(word, name)]
-        if len(ends) != len(words) or len(ends) > 2:
+        if len(words) > 2 or not all(word in _DAY_NUMBERS for word in words):
             return []
+        ends = [_DAY_NUMBERS[word] for word in words]
         length = (ends[-1] - ends[0]) % len(DAYS) + 1
         chosen += (*DAYS, *DAYS)[ends[0] : ends[0] + length]
     return chosen
-
-
-def _is_short_for(word: str, name: str) -> bool:
-    return len(word) >= 3 and name.startswith(word)
 
 
 class DayList(Notation):
