@@ -23,7 +23,10 @@ ANONYMOUS = re.compile("[0-9a-f]{64}")  # the name of an anonymous volume
 MOVED = "moved-by-bootstrap"
 _VOLUME = re.compile(r"\w[\w.-]+")
 _MAX_NAME = 255  # bytes
-_COPY_TIME = 60.0  # seconds after a volume's creation in which the engine has copied the image's files
+# An extended attribute of the folder above a volume's files: the Unix time by which the engine had copied the image's
+# files, and before which no container has written. It stays with the volume, and does not change that folder's `mtime`.
+_COPIED = "user.bootstrap.copied"
+_CLOCK_ERROR = 1.0  # seconds by which the time of a file can be behind
 _MAX_FOLDERS = 50  # a volume with this many folders counts as one with files
 _MAX_ENTRIES = 500_000  # files and folders of an anonymous volume that a command compares with the image
 _MAX_REPORTED = 200  # volumes; `up` asks the node about the others
@@ -77,10 +80,28 @@ def read_moved(folder: str) -> str:
     return ""
 
 
-def is_unwritten(folder: str) -> bool:
-    """Return whether a plain volume has only the files of an image, whichever containers have used it."""
-    created = read_creation(folder)
-    return bool(created) and not has_own_files(folder, Birth(created, created + _COPY_TIME), _MAX_ENTRIES)
+def is_unwritten(folder: str, most: int = _MAX_ENTRIES) -> bool:
+    """Return whether a plain volume has only the files of an image, whichever containers have used it.
+
+    Without a record of `note_copy`, each file counts as written.
+    """
+    return not has_own_files(folder, Birth(read_creation(folder), _read_copied(folder)), most)
+
+
+def note_copy(folder: str, birth: Birth) -> None:
+    """Record the earliest start of the containers with which a plain volume was created. A later container proves nothing."""
+    recorded = _read_copied(folder)
+    is_creator = birth.created <= read_creation(folder) + _CLOCK_ERROR
+    if is_creator and (not recorded or birth.started < recorded):
+        with suppress(OSError):
+            os.setxattr(os.path.dirname(folder), _COPIED, str(birth.started).encode())
+
+
+def _read_copied(folder: str) -> float:
+    try:
+        return float(os.getxattr(os.path.dirname(folder), _COPIED))
+    except OSError:
+        return 0.0
 
 
 def read_creation(folder: str) -> float:

@@ -24,7 +24,7 @@ from .copies import ANONYMOUS, has_own_files, is_plain, read_birth, read_creatio
 from .left import LeftVolumes
 from .unsaved import RedisWatch
 from .usage import GROUPS, read_group_bytes, read_group_seconds, read_numbers
-from .written import WriteWatch
+from .written import WriteWatch, note_unstarted
 
 _MAX_TASKS = 500  # this limit, the next one and that of a check's output keep a report below its largest size
 _MAX_ENDINGS = 40
@@ -203,6 +203,8 @@ class TaskWatch:
                     written = WriteWatch(self._context, raw).list_written()
                     self._last_written[task] = dict.fromkeys(written, listed["Labels"].get(SERVICE_LABEL, ""))
                 elif listed["State"] == "created":
+                    if task not in self._created:
+                        note_unstarted(self._context, self._inspect(listed))
                     created[task] = listed["Labels"].get(SERVICE_LABEL, ""), listed["Created"]
             except EngineError as error:
                 if error.kind != "not_found":

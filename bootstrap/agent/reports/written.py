@@ -9,7 +9,7 @@ from bootstrap.agent.context import Context
 from bootstrap.shared.protocol.names import JOB_PREFIXES, SERVICE_LABEL
 from bootstrap.shared.protocol.places import parse_image_volumes
 
-from .copies import ANONYMOUS, find_folder, has_own_files, is_plain, read_birth, read_creation, read_moved, will_save
+from .copies import ANONYMOUS, find_folder, is_plain, is_unwritten, note_copy, read_birth, read_moved, will_save
 
 _MAX_ENTRIES = 100_000  # a volume with more files and folders counts as written
 _PAUSE_FACTOR = 50  # a search is repeated after so many times its duration
@@ -20,16 +20,11 @@ class WriteWatch:
 
     def __init__(self, context: Context, raw: dict[str, Any]) -> None:
         self._context = context
-        self._raw = raw
-        labels = raw["Config"]["Labels"]
-        is_job = labels.get(SERVICE_LABEL, "").startswith(JOB_PREFIXES)
-        paths = [] if is_job else parse_image_volumes(labels)
-        named = [mount for mount in raw.get("Mounts") or () if mount.get("Name")]
-        mounts = [mount for mount in named if mount["Destination"] in paths]
-        if is_global(labels) and not is_job:
-            mounts = [mount for mount in named if is_plain(context, mount) and not ANONYMOUS.fullmatch(mount["Name"])]
+        mounts = _list_watched(context, raw)
         self._folders = {mount["Name"]: context.paths.at(mount["Source"]) for mount in mounts}
-        self._folders.update(_find_moved(context, named))
+        self._folders.update(_find_moved(context, raw.get("Mounts") or []))
+        for folder in self._folders.values():
+            note_copy(folder, read_birth(raw))
         self._written = {mount["Name"] for mount in mounts if will_save(raw, mount["Destination"])}
         self._due = context.clock.now()
 
@@ -37,20 +32,33 @@ class WriteWatch:
         """Return the names of the volumes that have had files which are not unchanged from the image."""
         began = self._context.clock.now()
         if began >= self._due:
-            self._written.update([name for name in self._folders.keys() - self._written if self._is_written(name)])
+            unknown = self._folders.keys() - self._written
+            self._written.update([name for name in unknown if not is_unwritten(self._folders[name], _MAX_ENTRIES)])
             self._due = began + _PAUSE_FACTOR * (self._context.clock.now() - began)
         return sorted(self._written)
 
-    def _is_written(self, volume: str) -> bool:
-        """Earlier containers can have written too, so the files are compared with the creation of the volume."""
-        folder = self._folders[volume]
-        return has_own_files(folder, read_birth(self._raw)._replace(created=read_creation(folder)), _MAX_ENTRIES)
+
+def note_unstarted(context: Context, raw: dict[str, Any]) -> None:
+    """Record that the volumes of a container that has not started have only the image's files. It may never start."""
+    for mount in _list_watched(context, raw):
+        note_copy(context.paths.at(mount["Source"]), read_birth(raw)._replace(started=context.clock.wall()))
+
+
+def _list_watched(context: Context, raw: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return a container's mounts of image volumes, or those of all plain, named volumes if its service is global."""
+    labels = raw["Config"]["Labels"]
+    if labels.get(SERVICE_LABEL, "").startswith(JOB_PREFIXES):
+        return []
+    named = [mount for mount in raw.get("Mounts") or () if mount.get("Name")]
+    if is_global(labels):
+        return [mount for mount in named if is_plain(context, mount) and not ANONYMOUS.fullmatch(mount["Name"])]
+    return [mount for mount in named if mount["Destination"] in parse_image_volumes(labels)]
 
 
 def _find_moved(context: Context, mounts: list[dict[str, Any]]) -> Iterator[tuple[str, str]]:
     """Yield the name and folder of each image volume that one of these anonymous volumes has become."""
     for mount in mounts:
-        if ANONYMOUS.fullmatch(mount["Name"]) and (name := read_moved(context.paths.at(mount["Source"]))):
+        if ANONYMOUS.fullmatch(mount.get("Name") or "") and (name := read_moved(context.paths.at(mount["Source"]))):
             yield name, find_folder(context, name)
 
 

@@ -11,7 +11,7 @@ from typing import Any
 from bootstrap.agent.base.errors import AgentError
 from bootstrap.agent.base.files import replace_file
 from bootstrap.agent.context import Context
-from bootstrap.agent.reports.copies import ANONYMOUS, MOVED, has_own_files, read_birth, read_moved
+from bootstrap.agent.reports.copies import ANONYMOUS, MOVED, has_own_files, note_copy, read_birth, read_moved
 from bootstrap.shared.protocol.answers import Done
 from bootstrap.shared.protocol.names import SERVICE_LABEL
 from bootstrap.shared.protocol.requests import VolumeName
@@ -39,8 +39,11 @@ def name_volume(context: Context, request: VolumeName) -> Done:
         )
         raise AgentError(what, where=f"service {request['service']}", fix=fix, code="data_guard") from error
     replace_file(os.path.join(old, MOVED), name)  # so it counts as data until its task has ended
-    birth = read_birth(container).created
-    os.utime(os.path.dirname(new), (birth, birth))  # for `read_creation`: the files still count as written
+    birth = read_birth(container)
+    os.utime(
+        os.path.dirname(new), (birth.created, birth.created)
+    )  # for `read_creation`: the files still count as written
+    note_copy(new, birth)
     return {"named": True}
 
 

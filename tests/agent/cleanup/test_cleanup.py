@@ -12,6 +12,7 @@ from bootstrap.agent.cleanup.history import PULLED_AHEAD, Container, Image, pars
 from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.logs.state import report_file
 from bootstrap.agent.loops import cleanup as cleanup_loop
+from bootstrap.agent.reports.copies import Birth, note_copy
 from bootstrap.agent.stacks.image_volumes import PULLED
 from bootstrap.shared.protocol.places import mark_image
 from tests.agent.cleanup.node import Node
@@ -77,7 +78,8 @@ def add_volume(node, name, *, is_written=False):
     file = Path(node.paths.at(f"/volumes/{name}/_data/file"))
     file.parent.mkdir(parents=True)
     file.touch()
-    os.utime(file, (0, file.stat().st_mtime + (1 if is_written else -3600)))
+    os.utime(file, (0, 0))
+    note_copy(str(file.parent), Birth(0, file.stat().st_ctime + (-1 if is_written else 1)))
     node.volumes[name] = {"Name": name, "Driver": "local", "Mountpoint": f"/volumes/{name}/_data"}
 
 

@@ -21,8 +21,8 @@ from bootstrap.shared.protocol.text import format_stamp
 HOUR = 3600
 
 
-def find_written(root, *, modified, started, service="app", path="/files", slot="1"):
-    """The volume is two hours old, and its file was copied now. Times are in hours from now."""
+def find_written(root, *, modified, started, service="app", path="/files", slot="1", created=-2):
+    """The volume is two hours old, and its file was copied now. The times are in hours from now."""
     now = time.time()
     file = root / "volumes/files/_data/file"
     file.parent.mkdir(parents=True)
@@ -31,11 +31,10 @@ def find_written(root, *, modified, started, service="app", path="/files", slot=
     os.utime(root / "volumes/files", (now, now - 2 * HOUR))
     labels = {SERVICE_LABEL: service, IMAGE_VOLUMES: f"/other,{path}"}
     labels |= {"com.docker.swarm.node.id": "N", "com.docker.swarm.task.name": f"{service}.{slot}.T"}
-    stamp = format_stamp(now + started * HOUR)
     raw = {
         "Config": {"Labels": labels},
-        "Created": stamp,
-        "State": {"StartedAt": stamp},
+        "Created": format_stamp(now + created * HOUR),
+        "State": {"StartedAt": format_stamp(now + started * HOUR)},
         "Mounts": [{"Name": "files", "Driver": "local", "Destination": "/files", "Source": "/volumes/files/_data"}],
     }
     engine = SimpleNamespace(
@@ -52,6 +51,10 @@ def test_a_file_of_the_image_does_not_count(tmp_path):
 @pytest.mark.parametrize("times", [{"modified": -1, "started": 1}, {"modified": -3, "started": -1}], ids=str)
 def test_a_file_of_an_earlier_task_or_with_an_old_date_counts(tmp_path, times):
     assert find_written(tmp_path, **times) == {"files": "app"}
+
+
+def test_a_later_task_does_not_prove_that_a_file_is_the_images(tmp_path):
+    assert find_written(tmp_path, modified=-3, created=1, started=1) == {"files": "app"}
 
 
 @pytest.mark.parametrize("keys", [{"service": f"{COMMAND_PREFIX}1"}, {"path": "/elsewhere"}], ids=str)

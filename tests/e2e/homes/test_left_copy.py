@@ -46,7 +46,8 @@ def test_the_files_stay_and_the_cure_saves_them(tmp_path):
         face.up()
         face.file.write_text(INVENTORY.replace("pause", "active"))
         face.up()
-        script = "systemctl stop bootstrap-agent; docker exec $(docker ps -q) sh -c 'echo first >/data/rows'; sync"
+        unpack = "echo first >/data/rows; touch -t 200101010000 /data/rows"  # with an old time, as tar does
+        script = f"systemctl stop bootstrap-agent; docker exec $(docker ps -q) sh -c '{unpack}'; sync"
         face.ssh(WORKER, "sh", "-c", script)
         face.run("local", "kill", str(face.file), WORKER)
         eventually("it runs on the manager", lambda: face.ssh("left-copy-managers-a-1", "docker", "ps", "-q").strip())
