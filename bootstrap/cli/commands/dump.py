@@ -22,7 +22,7 @@ from bootstrap.cli.options import file_argument, option, verb
 from bootstrap.cli.run import Run
 from bootstrap.cli.show import plan as plans
 from bootstrap.cli.show.plan import plain
-from bootstrap.core.dump_hooks import LIST_HOOKS, drop_hook_output
+from bootstrap.core.dump_hooks import LIST_HOOKS, avoid_hook_output, drop_hook_failure
 from bootstrap.core.dump_secrets import Redactor, hide_node_secrets, inventory_text, redactor
 from bootstrap.core.new_file import new_file
 from bootstrap.core.session import Session
@@ -156,7 +156,7 @@ class Archive:
             sources = read_sources(session, instance)
         except Exception as error:  # noqa: BLE001 - same reason as in `_try`
             self.unreachable.append({"node": instance.hostname, "why": self.redact(_why(error))})
-        sources = drop_hook_output(sources)
+        sources = drop_hook_failure(sources)
         for title in sources.keys() & SCRIPT_OUTPUTS:
             sources[title] = hide_secrets(sources[title], session.cluster)
         pool = session.cluster.pool(instance.pool)
@@ -182,11 +182,13 @@ def read_sources(session: Session, instance: Instance) -> dict[str, str]:
             return f"{result.stdout}\n[exit code {result.code}] {result.stderr}"
         return result.stdout
 
-    # The redaction of the others needs this one, so it must not wait for a session behind commands that hang.
-    texts = {"agent-config": read(SOURCES["agent-config"])}
+    def read_all(sources: Mapping[str, Sequence[str]]) -> dict[str, str]:
+        return dict(zip(sources, ask_all(read, sources.values(), MAX_PARALLEL_SOURCES), strict=True))
+
+    # The others depend on these two, so they must not wait for a session behind commands that hang.
+    texts = read_all({title: SOURCES[title] for title in ("agent-config", "hooks")})
     others = {title: argv for title, argv in SOURCES.items() if title not in texts}
-    texts.update(zip(others, ask_all(read, others.values(), MAX_PARALLEL_SOURCES), strict=True))
-    return texts
+    return texts | read_all(avoid_hook_output(others) if texts["hooks"] else others)
 
 
 def cluster_parts(session: Session) -> Mapping[str, Callable[[], Any]]:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from bootstrap import inventory
-from bootstrap.core.dump_hooks import drop_hook_output
+from bootstrap.core.dump_hooks import drop_hook_failure
 from bootstrap.core.dump_secrets import hide_node_secrets, inventory_text, private_values, redactor
 from bootstrap.errors import BootstrapError
 from bootstrap.model.cluster import Stack
@@ -66,22 +66,22 @@ def test_the_archive_has_all_parts_and_no_secret(invoke: Invoke, running: World,
     assert to.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_archive_has_no_line_of_a_hook(invoke: Invoke, running: World, file: Path, tmp_path: Path) -> None:
-    prefix = "2026-01-01T00:00:00+0000 prod-web-1 python3[7]: "
-    running.answers = {
-        "sh": Result(0, "/etc/bootstrap/hooks/pre-join/01-ca.sh\n"),
-        "tail": Result(0, "bootstrap: running the hook\nwalrus\n"),
-    }
+@pytest.mark.parametrize("hooks", ["", "/etc/bootstrap/hooks/pre-join/01-ca.sh\n"])
+def test_logs_are_selected_by_their_writer_if_there_are_hooks(invoke, running, file, tmp_path, hooks):
+    running.answers = {"sh": Result(0, hooks), "tail": Result(0, "bootstrap: walrus\n")}
     invoke("dump", file, "--to", tmp_path / "x.tar.gz")
 
-    assert unpacked(tmp_path / "x.tar.gz")["nodes/prod-web-1/user-data.txt"].endswith("bootstrap: running the hook\n")
-    texts = {
-        "joining": f"{prefix}2026-01-01T00:00:00Z hook pre-join.01-ca.sh\n{prefix}walrus\n",
-        "failed step": "bootstrap-boot: pre-join.01-ca.sh failed since 1\nwalrus\n",
-    }
-    kept = drop_hook_output({**texts, "hooks": "01-ca.sh\n"})
-    assert all("01-ca.sh" in text and "walrus" not in text for text in kept.values())
-    assert drop_hook_output({**texts, "hooks": ""}) == {**texts, "hooks": ""}
+    journals = [line for line in running.log if "--unit=bootstrap-boot.service" in line]
+    assert {"_PID=1" in line for line in journals} == {bool(hooks)}
+    assert ("walrus" in unpacked(tmp_path / "x.tar.gz")["nodes/prod-web-1/user-data.txt"]) == (not hooks)
+
+
+def test_a_failed_hook_is_named_without_its_lines():
+    texts = {"failed step": "bootstrap-boot: pre-join.01-ca.sh failed since 1\nwalrus\n"}
+    kept = drop_hook_failure({**texts, "hooks": "01-ca.sh\n"})["failed step"]
+
+    assert ("01-ca.sh" in kept, "walrus" in kept) == (True, False)
+    assert drop_hook_failure({**texts, "hooks": ""}) == {**texts, "hooks": ""}
 
 
 def test_unreachable_nodes_are_listed(invoke: Invoke, running: World, file: Path, tmp_path: Path) -> None:
