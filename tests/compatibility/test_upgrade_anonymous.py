@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 IMAGE = """\
 #!/bin/sh
-programs=$(which sh sleep cat)
+programs=$(which sh sleep cat touch)
 tar -chf - $programs $(ldd $programs | sed '/:$/d' | grep -o '/[^ :]*lib[^ ]*' | sort -u) | docker import -c 'VOLUME /data' - localhost:1/app:1
 """
 INVENTORY = """\

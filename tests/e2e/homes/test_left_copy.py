@@ -1,4 +1,4 @@
-"""A node loses power before it has reported a service's first write to a `VOLUME`."""
+"""What counts as written in a `VOLUME`, also if its node loses power before it has reported that."""
 
 import json
 import os
@@ -25,6 +25,7 @@ stacks: {shop: compose.yml}
 """
 SERVICE = {"image": "localhost:1/app:1", "command": ["sleep", "3600"], "deploy": {"endpoint_mode": "dnsrr"}}
 WORKER = "left-copy-web-1"
+WITH_FILE = "mkdir -p /data; touch /data/index; tar -chf - /data"
 
 
 def test_the_files_stay_and_the_cure_saves_them(tmp_path):
@@ -63,6 +64,29 @@ def test_the_files_stay_and_the_cure_saves_them(tmp_path):
             subprocess.run(["sh", "-c", command], cwd=tmp_path, env=env, check=True, timeout=120)
         (saved,) = tmp_path.glob("*.tar")
         assert subprocess.check_output(["tar", "-xOf", saved, "./rows"]) == b"first\n"
+        face.healthy()
+    finally:
+        face.run("down", str(face.file), "--yes", "--purge", code=None)
+
+
+def test_an_images_files_are_no_data_also_if_the_first_task_never_starts(tmp_path):
+    face = Face(tmp_path / "cluster.yml")
+    (tmp_path / "image.sh").write_text(IMAGE.replace("tar -chf -", WITH_FILE))
+    face.file.write_text(INVENTORY.replace("left-copy", "image-files") + "timeouts: {healthy: 90s}\n")
+
+    def deploy(code, **keys):
+        services = {"app": SERVICE, "late": {**SERVICE, **keys}}
+        (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+        face.run("up", str(face.file), "--yes", code=code)
+
+    try:
+        deploy(1, entrypoint=["/missing"])
+        deploy(0)
+        script = "touch -t 200101010000 /data/unpacked"
+        face.run("ssh", str(face.file), "--service", "shop_app", "--", "sh", "-c", script)
+
+        homes = eventually("it has a home", lambda: face.json("status", code=None)["homes"])
+        assert ("shop_app" in str(homes), "shop_late" in str(homes)) == (True, False)
         face.healthy()
     finally:
         face.run("down", str(face.file), "--yes", "--purge", code=None)
