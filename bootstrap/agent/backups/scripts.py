@@ -9,8 +9,6 @@ from bootstrap.shared.health.repository import MARK
 from bootstrap.shared.programs import read_program
 from bootstrap.shared.protocol.homes import INCOMPLETE, RETIRED, name_mark
 
-from .live_copy import CHECKS
-
 # A dump needs two jobs on one node: one with the database's image, and one with restic. They share a named pipe in this
 # volume in memory. So a dump needs no disk space, and the database's image never gets the keys of the repository. The
 # pairs are DUMP with BACK_UP_DUMP, and RESTORE_DUMP with LOAD or TEST_DUMP.
@@ -38,6 +36,7 @@ def read_part(path: str, **constants: object) -> str:
 
 _PRELUDE = read_part("jobs/restic.sh", PIPES=PIPES, MARK=MARK, EXIT_LOCKED=EXIT_LOCKED, EXIT_NO_ANSWER=EXIT_NO_ANSWER)
 _SAVE = read_part("jobs/save.sh", EXIT_STALLED=EXIT_STALLED)
+CHECKS = read_part("jobs/check_live.sh")
 _BACK_UP = _SAVE + CHECKS + read_part("jobs/back_up.sh", EXIT_NOT_FOUND=EXIT_NOT_FOUND, EXIT_UNSAFE=EXIT_UNSAFE)
 LIST = _PRELUDE + read_part("jobs/list.sh")
 MARK_INCOMPLETE = f"{_PRELUDE}mark_incomplete\n"

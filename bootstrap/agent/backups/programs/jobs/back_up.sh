@@ -1,5 +1,5 @@
 # Saves a snapshot of the arguments, and then prints the list of snapshots. With IS_LIVE, the last argument is the folder
-# of a volume whose services were not stopped, and the checks of live_copy.py run.
+# of a volume whose services were not stopped, and the checks of check_live.sh run.
 
 if [ -n "$IS_LIVE" ]; then
   for last; do :; done
