@@ -95,9 +95,16 @@ class GcpGroup:
         return size
 
     def terminate(self, machine: Machine) -> None:
+        self.leader.terminate(self._rename(machine))
+
+    def replace(self, machine: Machine) -> None:
+        self.leader.replace(self._rename(machine))
+        del self.known[machine.instance]  # its successor has the same name
+
+    def _rename(self, machine: Machine) -> Machine:
         """The cluster's own names are simpler than those of the project."""
         _, _, _, zone, _, name = self.known[machine.instance].split("/")
-        self.leader.terminate(machine._replace(zone=zone[-1], hostname=name))
+        return machine._replace(zone=zone[-1], hostname=name)
 
     def pass_time(self, stockout: bool) -> None:
         """Let the project do what is due."""

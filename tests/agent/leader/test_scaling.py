@@ -44,6 +44,9 @@ class Group:
         self.cluster.take(machine.instance)
         self.size -= 1
 
+    def replace(self, machine: Machine) -> None:
+        self.cluster.terminate(machine.instance)
+
     def pass_time(self, stockout: bool) -> None:
         """Boot machines that are due."""
         now = self.cluster.clock.now()
@@ -73,6 +76,10 @@ class OnGcp:
 
     def terminate(self, machine: Machine) -> None:
         self.group.terminate(machine)
+
+    def replace(self, machine: Machine) -> None:
+        self.group.replace(machine)
+        self.cluster.terminate(machine.instance)
 
     def pass_time(self, stockout: bool) -> None:
         """Boot machines and take them as the project does."""

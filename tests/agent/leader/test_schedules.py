@@ -196,7 +196,7 @@ def test_a_worker_that_hangs_in_a_window_is_repaired_once(cloud, monkeypatch, mo
 
     def replace(machine):
         replaced.append(machine.instance)
-        cluster.terminate(machine.instance)
+        cloud.group.replace(machine)
 
     without_tasks(cloud)
     monkeypatch.setattr(broken_workers, "INBOX", cloud.inbox)
