@@ -29,7 +29,8 @@ from bootstrap.agent.stacks.stopped import is_stopped
 from bootstrap.agent.store import NO_GENERATION
 from bootstrap.agent.swarm import addresses, networks, nodes, split
 from bootstrap.agent.swarm.heartbeat import is_full, room
-from bootstrap.agent.swarm.nodes import Machines, identify, is_foreign
+from bootstrap.agent.swarm.identity import identify, is_foreign
+from bootstrap.agent.swarm.nodes import Machines
 from bootstrap.agent.swarm.services import Service
 from bootstrap.agent.swarm.specs import ports_of
 from bootstrap.agent.swarm.watch import load_recent, time_without_quorum

@@ -10,7 +10,8 @@ from typing import Any
 
 from bootstrap.agent.providers.metadata import GONE, Machine
 from bootstrap.agent.store import control as rules
-from bootstrap.agent.swarm.nodes import Machines, Node, holders, machine_of
+from bootstrap.agent.swarm.identity import holders, machine_of
+from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.watch import History
 from bootstrap.agent.this_node import fingerprint, root_digest
 from bootstrap.shared.protocol.control import Control, FormerLabels, Held, RaftMember

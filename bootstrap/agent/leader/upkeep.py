@@ -16,8 +16,9 @@ from bootstrap.agent.member.membership import Observation, Turn
 from bootstrap.agent.providers.metadata import list_machines
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.heartbeat import Heartbeat
+from bootstrap.agent.swarm.identity import identify, named_instances
 from bootstrap.agent.swarm.lease import LeaseBreaker
-from bootstrap.agent.swarm.nodes import Node, identify, named_instances
+from bootstrap.agent.swarm.nodes import Node
 from bootstrap.agent.swarm.split import describe_raft
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.shared.guard import Raft

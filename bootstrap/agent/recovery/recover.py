@@ -28,6 +28,7 @@ from bootstrap.agent.stacks.tasks import waiting
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.identity import identify
 from bootstrap.agent.swarm.services import list_services
 from bootstrap.agent.this_node import observe
 from bootstrap.shared.protocol.answers import Done, Recovered
@@ -140,7 +141,7 @@ def _cancel_if_quorum_returned(context: Context) -> bool:
     if len(members) > 1 and has_quorum(context, local):
 
         def cancel(stored: Control) -> Control:
-            return rules.cancel_recovery(stored, duties.managers(nodes.identify(stored, members)))
+            return rules.cancel_recovery(stored, duties.managers(identify(stored, members)))
 
         rules.swap(context.store, cancel, local.node_id)
         delete_note(context)

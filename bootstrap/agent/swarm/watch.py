@@ -18,7 +18,8 @@ from bootstrap.shared.protocol.report import Beat
 
 from . import nodes
 from .heartbeat import Heartbeat, Heartbeats
-from .nodes import Machines, Node, identify
+from .identity import identify
+from .nodes import Machines, Node
 from .split import describe_raft, find_left_behind
 
 MIN_SAMPLES = 6  # minimum number of samples in a window

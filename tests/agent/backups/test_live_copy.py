@@ -88,7 +88,9 @@ def test_a_database_that_changes_during_the_copy_marks_the_snapshot_as_incomplet
 
 def find_changed(folder):
     """Return the files that the job's last check takes for those of a database, if all have changed."""
-    script = f'{scripts.CHECKS}volume=$1; find "$1" -type f | while read -r own; do is_database "$own" && echo "$own"; done'
+    script = (
+        f'{scripts.CHECKS}volume=$1; find "$1" -type f | while read -r own; do is_database "$own" && echo "$own"; done'
+    )
     found = subprocess.run(["sh", "-c", script, "sh", str(folder)], capture_output=True, text=True, check=False).stdout
     return {os.path.relpath(path, folder) for path in found.split()}
 

@@ -12,7 +12,8 @@ from bootstrap.agent.commands.status import report
 from bootstrap.agent.leader import duties
 from bootstrap.agent.providers.metadata import Machine
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import Node, identify, is_foreign, machine_of, parse
+from bootstrap.agent.swarm.identity import identify, is_foreign, machine_of, proven_gone
+from bootstrap.agent.swarm.nodes import Node, parse
 from tests.agent.fake_service import with_service
 from tests.agent.fakes import Cluster, Host, formed_cluster
 
@@ -118,12 +119,12 @@ def test_one_label_alone_is_not_certain() -> None:
     cloud = machines(a="10.0.0.1")
     for one in (node("n1", "10.0.0.1", claim="b"), node("n1", "10.0.0.1", label="b")):
         (known,) = identify(control(), [one], cloud)
-        assert nodes.proven_gone(control(), [known], cloud) == set()
+        assert proven_gone(control(), [known], cloud) == set()
     (known,) = identify(control(), [node("n1", "10.0.0.1", claim="b", label="b")], cloud)
-    assert nodes.proven_gone(control(), [known], cloud) == {"n1"}
+    assert proven_gone(control(), [known], cloud) == {"n1"}
     (known,) = identify(control(), [node("n1", "10.0.0.9", claim="b", label="c")], cloud)
     assert (known.instance, known.sure) == (None, False)
-    assert nodes.proven_gone(control(), [known], cloud) == set()
+    assert proven_gone(control(), [known], cloud) == set()
 
 
 def test_the_seat_decides_for_managers() -> None:
@@ -132,17 +133,17 @@ def test_the_seat_decides_for_managers() -> None:
     assert (known.instance, known.hostname, is_foreign(known)) == ("a", "host-a", True)
     cloud = machines(b="10.0.0.2")
     found = identify(seats, [node("n1", "10.0.0.1", claim="b")], cloud)
-    assert nodes.proven_gone(seats, found, cloud) == {"n1"}
+    assert proven_gone(seats, found, cloud) == {"n1"}
 
 
 def test_the_old_node_of_a_machine_that_moved_is_gone() -> None:
     cloud = machines(a="10.0.0.2")
     old = node("n1", "10.0.0.1", claim="a", label="a")
     new = node("n2", "10.0.0.2", claim="a", born=2)
-    assert nodes.proven_gone(control(), identify(control(), [old, new], cloud), cloud) == {"n1"}
-    assert nodes.proven_gone(control(), identify(control(), [old, new]), None) == set()
+    assert proven_gone(control(), identify(control(), [old, new], cloud), cloud) == {"n1"}
+    assert proven_gone(control(), identify(control(), [old, new]), None) == set()
     earlier = node("n2", "10.0.0.2", claim="a", born=0)
-    assert nodes.proven_gone(control(), identify(control(), [old, earlier], cloud), cloud) == set()
+    assert proven_gone(control(), identify(control(), [old, earlier], cloud), cloud) == set()
 
 
 def test_a_misdescribed_manager_is_not_replaced_by_a_newer_worker() -> None:
@@ -150,14 +151,14 @@ def test_a_misdescribed_manager_is_not_replaced_by_a_newer_worker() -> None:
     found = identify(
         control(), [node("n1", "10.0.0.1", claim="b"), node("n2", "10.0.0.2", claim="b", label="b", born=2)], cloud
     )
-    assert nodes.proven_gone(control(), found, cloud) == set()
+    assert proven_gone(control(), found, cloud) == set()
     assert machine_of(found[0], cloud) is None
 
 
 def test_an_unlabelled_node_is_replaced_by_the_next_one_at_its_address() -> None:
     cloud = machines(b="10.0.0.1")
     found = identify(control(), [node("n1", "10.0.0.1", claim="a"), node("n2", "10.0.0.1", claim="b", born=2)], cloud)
-    assert nodes.proven_gone(control(), found, cloud) == {"n1"}
+    assert proven_gone(control(), found, cloud) == {"n1"}
 
 
 def test_without_the_provider_s_list_both_seats_stay() -> None:
@@ -193,7 +194,7 @@ def test_nodes_behind_one_router_do_not_replace_each_other() -> None:
     other = node("n3", "10.0.0.2", claim="b", label="b", born=2)
     router = node("n4", "10.0.0.2", claim="c", label="c", born=3)
     found = identify(control(), [old, new, other, router], cloud)
-    assert nodes.proven_gone(control(), found, cloud) == {"n1"}
+    assert proven_gone(control(), found, cloud) == {"n1"}
 
 
 def test_a_worker_with_an_unknown_address_is_activated_after_it_was_recorded(formed: Cluster) -> None:

@@ -9,7 +9,8 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.leader.data.data_of_down import find_data
 from bootstrap.agent.providers.metadata import Machine
 from bootstrap.agent.reports.inbox import INBOX
-from bootstrap.agent.swarm.nodes import Node, machine_of
+from bootstrap.agent.swarm.identity import machine_of
+from bootstrap.agent.swarm.nodes import Node
 from bootstrap.shared.protocol.boots import BootFailure
 from bootstrap.shared.protocol.control import Control
 from bootstrap.shared.protocol.machine import MachineReport

@@ -12,6 +12,7 @@ from bootstrap.agent.base.errors import Refused
 from bootstrap.agent.context import Context
 from bootstrap.agent.providers.metadata import Machine
 from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.identity import identify
 from bootstrap.agent.swarm.nodes import Node
 from bootstrap.shared import guard
 from bootstrap.shared.protocol.control import Control
@@ -51,7 +52,7 @@ def list_voters(identified: Iterable[Node]) -> list[guard.Voter]:
 
 
 def _require_no_voter(context: Context, control: Control, machines: Mapping[str, Machine], machine: Machine) -> None:
-    managers = nodes.identify(control, map(nodes.parse, context.engine.managers()), dict(machines))
+    managers = identify(control, map(nodes.parse, context.engine.managers()), dict(machines))
     why = guard.refuse_deletion(list_voters(managers), machine.instance, machine.address)
     if why:
         raise Refused(f"cannot delete the machine: {why}", where=machine.hostname, code="guard")

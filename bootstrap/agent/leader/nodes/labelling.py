@@ -12,6 +12,7 @@ from bootstrap.agent.leader import duties
 from bootstrap.agent.leader.tasks.placement import Placement
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.identity import machine_of
 from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.shared.protocol.control import Control
 from bootstrap.shared.protocol.names import LABEL_POOL
@@ -52,7 +53,7 @@ class Labelling:
 
     def _label_and_activate(self, change: LabelChange, machines: Machines) -> None:
         """Write the node's labels and availability, unless they have changed since they were read."""
-        machine = nodes.machine_of(change.node, machines)
+        machine = machine_of(change.node, machines)
         if machine is not None and machine.disk and is_new(change.node):
             # Record first that its data disk must never be formatted again: tasks write to it once the node is active.
             rules.swap(self._context.store, partial(duties.end_blank, machine=machine), "leader")

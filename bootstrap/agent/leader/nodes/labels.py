@@ -17,7 +17,8 @@ from bootstrap.agent.leader.duties import (
     wanted_availability,
 )
 from bootstrap.agent.providers.metadata import GONE, Machine
-from bootstrap.agent.swarm.nodes import APPLIED, DEADLINE, Machines, Node, machine_of
+from bootstrap.agent.swarm.identity import machine_of
+from bootstrap.agent.swarm.nodes import APPLIED, DEADLINE, Machines, Node
 from bootstrap.shared.protocol.control import Control, Held
 from bootstrap.shared.protocol.names import (
     LABEL_DISK,

@@ -11,7 +11,8 @@ from bootstrap.agent.context import Context
 from bootstrap.agent.leader import duties
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import Machines, Node, identify
+from bootstrap.agent.swarm.identity import identify, proven_gone
+from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.shared.protocol.control import Control
 
@@ -42,7 +43,7 @@ class ManagerRepair:
         `watch.refusal` takes a new sample of the managers' health, and returns why a removal is unsafe now, or None.
         It is called again just before the demotion, and a reason then raises Refused.
         """
-        certainly_gone = nodes.proven_gone(control, all_nodes, machines)  # IDs of nodes that cannot return
+        certainly_gone = proven_gone(control, all_nodes, machines)  # IDs of nodes that cannot return
         for node in self._order_and_note_attempt(duties.dead_managers(all_nodes, machines, watch.history)):
             if node.id == own_id:  # another manager has to lead before this one can be removed
                 continue

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from bootstrap.agent.leader.duties import find_seatless, state_of
-from bootstrap.agent.swarm.nodes import Machines, Node, proven_gone
+from bootstrap.agent.swarm.identity import proven_gone
+from bootstrap.agent.swarm.nodes import Machines, Node
 from bootstrap.agent.swarm.watch import History
 from bootstrap.shared.protocol.control import Control, timer
 from bootstrap.shared.protocol.names import LABEL_POOL

@@ -17,7 +17,8 @@ from bootstrap.agent.leader.tasks.draining import RECONNECT_TIMEOUT, drain, set_
 from bootstrap.agent.providers.metadata import list_machines
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import Node, identify, named_instances, proven_gone
+from bootstrap.agent.swarm.identity import identify, named_instances, proven_gone
+from bootstrap.agent.swarm.nodes import Node
 from bootstrap.agent.swarm.split import describe_raft, require_no_split
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe

@@ -16,7 +16,8 @@ from bootstrap.agent.member.membership import Observation
 from bootstrap.agent.providers.metadata import list_machines
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes, split
-from bootstrap.agent.swarm.nodes import Node, named_instances
+from bootstrap.agent.swarm.identity import named_instances
+from bootstrap.agent.swarm.nodes import Node
 from bootstrap.agent.swarm.split import SplitWatch, Verdict
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.shared.protocol.control import FORMED, Control, RaftMember

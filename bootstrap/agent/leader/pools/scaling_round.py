@@ -8,7 +8,7 @@ from typing import NamedTuple
 from bootstrap.agent.leader.nodes.gate import list_voters
 from bootstrap.agent.leader.tasks.layout import Layout
 from bootstrap.agent.providers.metadata import Machine
-from bootstrap.agent.swarm import nodes
+from bootstrap.agent.swarm.identity import machine_of
 from bootstrap.agent.swarm.nodes import Node
 from bootstrap.shared.guard import refuse_deletion
 from bootstrap.shared.protocol.control import Control
@@ -52,7 +52,7 @@ def find_candidates(
     listed = dict(machines)
     voters = list_voters(all_nodes)
     for node in all_nodes:
-        machine = nodes.machine_of(node, listed)
+        machine = machine_of(node, listed)
         if not machine or machine.pool not in names or machine.state != "running" or LABEL_HOLD in node.labels:
             continue
         if not refuse_deletion(voters, machine.instance, machine.address):

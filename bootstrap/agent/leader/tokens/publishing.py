@@ -17,7 +17,8 @@ from bootstrap.agent.providers.metadata import list_machines
 from bootstrap.agent.store import StoreDenied, StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import Machines, identify, named_instances
+from bootstrap.agent.swarm.identity import identify, named_instances
+from bootstrap.agent.swarm.nodes import Machines
 from bootstrap.agent.swarm.split import require_no_split, require_unremoved
 from bootstrap.shared.protocol.control import Control, SecretPointer
 from bootstrap.shared.protocol.text import format_stamp

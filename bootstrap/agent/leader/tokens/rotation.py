@@ -16,7 +16,7 @@ from bootstrap.agent.providers.metadata import list_machines
 from bootstrap.agent.store import StoreDenied, StoreUnavailable
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import named_instances
+from bootstrap.agent.swarm.identity import named_instances
 from bootstrap.agent.swarm.split import require_no_split
 from bootstrap.agent.this_node import Local, observe
 from bootstrap.shared.health.swarm import GRANT, describe_denial

@@ -11,7 +11,7 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.member import enter
 from bootstrap.agent.providers.metadata import list_machines
 from bootstrap.agent.swarm import nodes
-from bootstrap.agent.swarm.nodes import named_instances
+from bootstrap.agent.swarm.identity import named_instances
 from bootstrap.agent.swarm.options import SPEC_FIELDS, read_options
 from bootstrap.agent.this_node import observe
 from bootstrap.shared.protocol.answers import CaRotation
