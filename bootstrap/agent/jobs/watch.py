@@ -10,6 +10,7 @@ from bootstrap.agent.logs.containers import read_task_log
 from bootstrap.agent.stacks import leases, runner
 from bootstrap.agent.stacks.migrations import find_job
 from bootstrap.agent.swarm.services import Service
+from bootstrap.agent.swarm.tasks import Task
 from bootstrap.shared.protocol.jobs import Cursor, JobState
 from bootstrap.shared.protocol.polling import polls
 from bootstrap.shared.protocol.times import parse_whole_seconds
@@ -47,15 +48,25 @@ def _add_output(engine: Engine, job: str, state: JobState, cursor: Cursor) -> Jo
     task = runner.find_task(engine, job)
     if not task.container_id:
         return state
+    newest = max((stamp for stamp, _ in cursor.values()), default="")
     try:
-        stdout, has_more_stdout = _read_stream(engine, task.id, "stdout", cursor)
-        stderr, has_more_stderr = _read_stream(engine, task.id, "stderr", cursor)
+        stdout, has_more_stdout = _read_stream(engine, task.id, "stdout", cursor, newest)
+        stderr, has_more_stderr = _read_stream(engine, task.id, "stderr", cursor, newest)
+        ended = state["ended"] and not has_more_stdout and not has_more_stderr
+        is_incomplete = ended and not _is_at_end(engine, task, cursor)
     except EngineError:
         return {**state, "incomplete": True}
     pieces = sorted(stdout + stderr, key=lambda piece: piece[0])
     output = [(stream, base64.b64encode(data).decode()) for _, stream, data in pieces]
-    ended = state["ended"] and not has_more_stdout and not has_more_stderr
-    return {**state, "ended": ended, "output": output, "cursor": cursor}
+    return {**state, "ended": ended, "output": output, "cursor": cursor, "incomplete": is_incomplete}
+
+
+def _is_at_end(engine: Engine, task: Task, cursor: Cursor) -> bool:
+    """Return whether the cursor has reached the last line. The answer of a slow or failed node can end early."""
+    lines = read_task_log(engine, task.id, stdout=1, stderr=1, tail=1)
+    if not lines:
+        return not cursor and not runner.is_lost(engine, task.node_id)
+    return all(line.stamp <= cursor.get(line.stream, ("", 0))[0] for line in lines if any(line.parts))
 
 
 def _mark_damage(job: Service, state: JobState) -> JobState:
@@ -70,10 +81,13 @@ def _mark_damage(job: Service, state: JobState) -> JobState:
     return {**state, "damaged": True} if b"\0" in stdout and "\ufffd".encode() in stdout else state
 
 
-def _read_stream(engine: Engine, task: str, stream: str, cursor: Cursor) -> tuple[list[_Piece], bool]:
+def _read_stream(engine: Engine, task: str, stream: str, cursor: Cursor, newest: str) -> tuple[list[_Piece], bool]:
     """Return the output of one stream after the cursor, and whether there is more. Advances `cursor` in place.
 
     Output is counted in bytes per timestamp, because all parts of a long line have the same timestamp.
+
+    Raises EngineError if output is missing, as after the engine has rotated the log. That shows in a line that was
+    still unread, or in the `newest` one that was read of both streams.
     """
     last, skipped = cursor.get(stream, ("", 0))
     since = parse_whole_seconds(last) if last else None
@@ -81,10 +95,13 @@ def _read_stream(engine: Engine, task: str, stream: str, cursor: Cursor) -> tupl
     for line in read_task_log(engine, task, since=since, **{stream: 1}):
         if line.stamp >= last:
             by_time[line.stamp] = by_time.get(line.stamp, b"") + b"".join(line.parts)
+    if last and last not in by_time and (skipped == 0 or last == newest):
+        raise EngineError("the log of the job has a gap")
     pieces = list[_Piece]()
     size = 0
     for stamp, data in by_time.items():
         if size >= _MAX_BYTES:
+            cursor[stream] = (stamp, 0)
             return pieces, True
         new = data[skipped:] if stamp == last else data
         if new:

@@ -29,7 +29,8 @@ def follow_job(
     """Yield the state of the job `name` every few seconds. The last state has `ended` set.
 
     With `with_output`, a state is also yielded as soon as the job prints something. Its `output` then has the new
-    (stream, base64 data) pairs. Raises BootstrapError after _MAX_FAILURES failed calls in a row.
+    (stream, base64 data) pairs. Raises BootstrapError after _MAX_FAILURES failed calls in a row. The `incomplete` output
+    of a command that has exited is requested as often.
     """
     cursor: Cursor = {}  # how far the output was read; each answer has the cursor for the next call
     failures = 0
@@ -42,10 +43,13 @@ def follow_job(
                 raise
             sleep(_RETRY_INTERVAL)
             continue
-        failures = 0
         cursor = state.get("cursor", cursor)
         yield state
-        if state["ended"]:
+        lacks_output = state["code"] is not None and state.get("incomplete", False)
+        failures = failures + 1 if lacks_output else 0
+        if 0 < failures < _MAX_FAILURES:
+            sleep(_RETRY_INTERVAL)
+        elif state["ended"]:
             return
 
 

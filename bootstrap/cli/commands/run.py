@@ -117,6 +117,12 @@ def _follow(run: Run, agent: Agent, job: str) -> tuple[JobState, dict[str, bytea
                 run.put(data, line=False)
             else:
                 click.echo(data, err=True, nl=False)
+    if state.get("incomplete") and state["code"] == 0:
+        what = "the command has run, but a part of its output is missing"
+        fix = (
+            "let it write much output to a file in a volume; `bootstrap status FILE` shows whether the node has failed"
+        )
+        raise BootstrapError(what, where=state["node"], fix=fix, code="command_failed")
     if is_damaged and state["code"] == 0 and not run.json:
         what = "the command has run, but the log of Docker 20.10 has damaged its binary output"
         raise BootstrapError(

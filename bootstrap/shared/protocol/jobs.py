@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 LEASE_TIME = 60.0  # seconds; the leader removes a job of `run` if the command line has not polled it for this long
 # How much of a job's output was read. For "stdout" and "stderr": the timestamp of the last output that was read, and
-# how many bytes with that timestamp were read.
+# how many bytes with that timestamp were read. If an answer was full, it is the next timestamp, and 0.
 Cursor = dict[str, tuple[str, int]]
 
 
