@@ -72,7 +72,9 @@ def boot(machine: Path, key: Key, address: str = "file:///repository") -> subpro
 
 
 def start(machine: Path, script: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """Run a script on the machine."""
+    """Run a script on the machine, to which cloud-init has given an ID."""
+    (machine / "var/lib/cloud/data").mkdir(parents=True, exist_ok=True)
+    (machine / "var/lib/cloud/data/instance-id").write_text("i-0\n")
     (machine / "script").write_text(script)
     argv = ["chroot", str(machine), "/usr/bin/env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "sh", "/script"]
     return subprocess.run([*argv, *arguments], capture_output=True, text=True, check=False)
