@@ -27,6 +27,7 @@ from bootstrap.shared.protocol import report, verbs
 from bootstrap.shared.protocol.config import needs_restart
 from bootstrap.shared.protocol.control import NO_CONTROL, timer
 from bootstrap.shared.protocol.documents import parse_object
+from bootstrap.shared.protocol.names import MAX_RESTART_GRACE
 from bootstrap.shared.protocol.report import LateService, NodeReport
 from bootstrap.shared.protocol.requests import Configure
 from bootstrap.swarm.rescheduling import report_interrupted, vacate
@@ -91,6 +92,7 @@ class NodeSettings(OnlyUpdated):
     group: str = field(default="", compare=False, repr=False, kw_only=True)  # the node's pool
     say: Callable[[str], None] = field(default=lambda _: None, compare=False, repr=False, kw_only=True)
     reschedule_tasks: Callable[[], None] = field(default=lambda: None, compare=False, repr=False, kw_only=True)
+    read_periods: Callable[[], Mapping[str, int | None]] = field(default=dict, compare=False, repr=False, kw_only=True)
     # Reads the services that lack tasks, by name.
     late: Callable[[], Mapping[str, LateService]] = field(default=dict, compare=False, repr=False, kw_only=True)
     healthy: float = field(default=600.0, compare=False, repr=False, kw_only=True)  # seconds to wait for the services
@@ -110,14 +112,7 @@ class NodeSettings(OnlyUpdated):
         self.say(f"{self.name}: rescheduling its tasks")
         self.reschedule_tasks()
         self.say(f"{self.name}: restarting its engine")
-        document = Configure(daemon=self.daemon)
-        timeout = self.patience + 2 * RESTART_TIMEOUT
-        try:
-            with awaiting(f"the tasks of {self.name} to run elsewhere, and for its engine to restart"):
-                self.agent.call(verbs.CONFIGURE, "--timeout", str(self.patience), document=document, timeout=timeout)
-        except BootstrapError as error:
-            error.what = restore_written(error.what, self.daemon)  # shows variables instead of their values
-            raise
+        self._restart()
         self.say(f"{self.name}: waiting for the node and its services")
         for _ in range(round(READY_TIMEOUT / POLL_INTERVAL)):
             if self._is_seen():
@@ -129,6 +124,20 @@ class NodeSettings(OnlyUpdated):
             fix="see `bootstrap status`, then run the same command again",
             code="not_ready",
         )
+
+    def _restart(self) -> None:
+        document = Configure(daemon=self.daemon, periods=self.read_periods())
+        options = ("--timeout", str(self.patience))
+        timeout = self.patience + MAX_RESTART_GRACE + 2 * RESTART_TIMEOUT
+        try:
+            with awaiting(f"the last tasks of {self.name} to stop, and for its engine to restart"):
+                answer = self.agent.call(verbs.CONFIGURE, *options, document=document, timeout=timeout)
+        except BootstrapError as error:
+            error.what = restore_written(error.what, self.daemon)  # shows variables instead of their values
+            raise
+        if stopped := " ".join(answer.get("stopped", ())):
+            what = "the restart has stopped containers outside the swarm that have no restart policy"
+            self.say(f"warning: {self.name}: {what}; to start them, run `docker start {stopped}` on that machine")
 
     def _check(self) -> None:
         """Raise BootstrapError if dockerd would not start with the settings. Running containers are not affected."""
@@ -249,6 +258,7 @@ def changed_settings(
                 group=machine.pool,
                 say=say,
                 reschedule_tasks=partial(_reschedule_tasks, view, node, timeouts.drain, say),
+                read_periods=partial(view.agent.call, verbs.GRACE_PERIODS),
                 late=partial(_late, provider, instances),
                 healthy=float(timeouts.healthy),
                 patience=_turn_timeout(view),

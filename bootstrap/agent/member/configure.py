@@ -6,7 +6,7 @@ A manager only restarts when all other managers are stable, and holds the lease 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Callable
 
 from bootstrap.agent import this_node
@@ -20,32 +20,43 @@ from bootstrap.agent.swarm.lease import Lease
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 from bootstrap.shared.guard import delaying
-from bootstrap.shared.protocol.answers import Done
+from bootstrap.shared.protocol.answers import Done, Restarted
 from bootstrap.shared.protocol.config import needs_restart
+from bootstrap.shared.protocol.names import TASK_LABEL
 from bootstrap.shared.protocol.polling import polls
 
 from . import unlock
 from .daemon import host_config, inventory_settings, replace_config, save_settings, write
 from .daemon_text import text
 from .running_engine import wait_for_engine
+from .stop_tasks import stop_slow_tasks
 
 _REJOIN_TIMEOUT = 120.0  # seconds until a restarted engine must be a member of its swarm again
 _Renew = Callable[[], None]  # renews the lease; on a worker it does nothing
 
 
-def configure(context: Context, document: Any, timeout: float) -> Done:
-    """Apply the settings in `document`, which is {"daemon": {...}}, and restart the engine with them.
+def configure(context: Context, document: Any, timeout: float) -> Restarted:
+    """Apply the settings in `document`, which is a `requests.Configure`, and restart the engine with them.
 
-    Returns {"restarted": False} if the engine already has these settings, else {"restarted": True}. `timeout` is the
-    seconds that a manager waits for the others to be stable.
+    `timeout` is the seconds that a manager waits for the others to be stable.
     """
     settings = _check_settings(context, document)
     wait_for_engine(context, min(timeout, _REJOIN_TIMEOUT))
     if inventory_settings(context) == settings and _read_running_settings(context) == canonical(settings):
         return {"restarted": False}
     with _hold_lease(context, timeout) as renew, membership_lock(context):
+        others = _list_other_containers(context)
+        renew()  # waiting for the lock may have taken long
+        stop_slow_tasks(context, document.get("periods", {}), renew)
         _apply(context, settings, renew)
-    return {"restarted": True}
+    stopped = sorted(others - _list_other_containers(context)) if others else []
+    return {"restarted": True, "stopped": stopped} if stopped else {"restarted": True}
+
+
+def _list_other_containers(context: Context) -> set[str]:
+    """Return the names of the running containers that are no tasks."""
+    running = context.engine.request("GET", "/containers/json") or ()
+    return {raw["Names"][0].lstrip("/") for raw in running if TASK_LABEL not in (raw.get("Labels") or {})}
 
 
 def configure_logs(context: Context, document: Any) -> Done:
@@ -69,10 +80,11 @@ def configure_logs(context: Context, document: Any) -> Done:
     return {"configured": True}
 
 
-def restart_engine(context: Context, timeout: float) -> None:
+def restart_engine(context: Context, timeout: float, periods: Mapping[str, int | None]) -> None:
     """Restart the engine with its present settings. A manager waits until all others are stable, as in `configure`."""
     with _hold_lease(context, timeout) as renew, membership_lock(context):
         renew()  # waiting for the lock may have taken long
+        stop_slow_tasks(context, periods, renew)
         _restart(context)
         _wait_for_member(context, wanted=None, renew=renew)
 
@@ -94,7 +106,6 @@ def _apply(context: Context, settings: dict[str, Any], renew: _Renew) -> None:
     """Write the settings and restart the engine. If it fails with them, restore the old ones and raise AgentError."""
     old_agent_json = read_file(context.paths.config)
     old_daemon_json = read_file(context.paths.daemon)
-    renew()  # waiting for the lock may have taken long
     reach("configure.begin")
     save_settings(context, settings)
     reach("configure.config")

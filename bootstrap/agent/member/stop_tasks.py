@@ -1,4 +1,4 @@
-"""Stop this node's task containers gracefully when swarm cannot, because the node is down or was removed."""
+"""Stop this node's task containers gracefully when swarm cannot: the node is down or removed, or its engine restarts."""
 
 from __future__ import annotations
 
@@ -7,17 +7,19 @@ import copy
 import json
 import signal
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from bootstrap.agent.base.errors import Refused, log
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.engine.api import Engine, EngineError
 from bootstrap.agent.this_node import has_joined_other, recall
 from bootstrap.shared.protocol.answers import Done
-from bootstrap.shared.protocol.names import TASK_LABEL
+from bootstrap.shared.protocol.names import MAX_RESTART_GRACE, TASK_LABEL
+from bootstrap.shared.protocol.polling import polls
 
 UNKNOWN_GRACE = 300  # seconds for a task whose service the managers have forgotten too
 LEAVE_GRACE = 60  # seconds for the tasks of a node that leaves by itself; it cannot join again meanwhile
+_ENGINE_GRACE = 10  # seconds that a stopping engine gives each task, whatever its grace period is (moby/moby#36955)
 _SERVICE_ID = "com.docker.swarm.service.id"  # label of containers
 _POLL_INTERVAL = 0.5  # seconds
 
@@ -79,6 +81,41 @@ def _stop_all(context: Context, periods: Mapping[str, int | None], timeout: floa
             if context.clock.wall() >= signalled_at.get(container["Id"], 0) + grace:
                 stops.begin(container["Id"], period)
         context.clock.sleep(_POLL_INTERVAL)
+
+
+def stop_slow_tasks(context: Context, periods: Mapping[str, int | None], meanwhile: Callable[[], None]) -> None:
+    """Stop the containers whose grace period is longer than a restart of the engine would allow. Raises EngineError.
+
+    Swarm replaces a container that has ended. Its successor is stopped at once, before it has anything to save, and is
+    not awaited. `periods` is as in `stop_tasks`.
+    """
+    awaited = _list_slow(context, periods)
+    if not awaited:
+        return
+    signalled_at = _read_signals(context)
+    timeout = max(awaited.values()) + _ENGINE_GRACE
+    stops = _Stops(context.engine, timeout)
+    for _ in polls(context.clock, timeout, _POLL_INTERVAL):
+        running = _list_slow(context, periods)
+        if running.keys().isdisjoint(awaited):
+            return
+        if stops.error:
+            raise stops.error
+        for container, period in running.items():
+            if context.clock.wall() >= signalled_at.get(container, 0) + period:
+                stops.begin(container, period)
+        meanwhile()
+
+
+def _list_slow(context: Context, periods: Mapping[str, int | None]) -> dict[str, int]:
+    """Return the grace periods above the engine's, by the ID of a running container."""
+    slow = {}
+    for container in context.engine.labelled("containers/json", TASK_LABEL) if periods else ():
+        labels = container["Labels"]
+        period = periods.get(labels[TASK_LABEL], periods.get(labels.get(_SERVICE_ID))) or 0
+        if period > _ENGINE_GRACE:
+            slow[container["Id"]] = min(period, MAX_RESTART_GRACE)
+    return slow
 
 
 class StopBeforeLeaving:

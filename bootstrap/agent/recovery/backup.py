@@ -17,6 +17,7 @@ from bootstrap.agent.base.checkpoint import reach
 from bootstrap.agent.base.errors import AgentError, Refused, explain, log
 from bootstrap.agent.base.files import replace_file
 from bootstrap.agent.context import Context, machine_lock
+from bootstrap.agent.leader.tasks.running import read_grace_periods
 from bootstrap.agent.member.configure import restart_engine
 from bootstrap.agent.member.state_copy import copy_path, request_path
 from bootstrap.agent.store import StoreUnavailable
@@ -97,7 +98,7 @@ def _copy_state(context: Context, timeout: float) -> bytes:
     replace_file(request, "", lasting=False)  # this empty file asks `agent boot` for the copy
     try:
         reach("backup.restart")
-        restart_engine(context, timeout)
+        restart_engine(context, timeout, read_grace_periods(context))
         reach("backup.restarted")
         with open(copy, "rb") as file:
             return file.read()

@@ -10,6 +10,7 @@ from bootstrap.errors import BootstrapError
 from bootstrap.providers.base import Instance
 from bootstrap.remote.agent import Agent
 from bootstrap.shared.protocol import answers, verbs
+from bootstrap.shared.protocol.names import MAX_RESTART_GRACE
 from bootstrap.swarm.rescheduling import report_interrupted, vacate
 from bootstrap.swarm.view import View
 
@@ -71,7 +72,11 @@ def back_up(session: Session, place: BackupSource, *, read: bool) -> tuple[answe
     if not stored:
         options.append("--give")
     backup = agent.call(
-        verbs.BACKUP, *options, "--timeout", f"{STABLE_TIMEOUT:g}", timeout=STABLE_TIMEOUT + RESTART_TIMEOUT
+        verbs.BACKUP,
+        *options,
+        "--timeout",
+        f"{STABLE_TIMEOUT:g}",
+        timeout=STABLE_TIMEOUT + MAX_RESTART_GRACE + RESTART_TIMEOUT,
     )
     content = b64decode(backup.pop("content", ""))
     if read and stored:

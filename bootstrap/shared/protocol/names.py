@@ -45,8 +45,10 @@ CONTROL_COPY_FILE = "/var/lib/bootstrap/agent/control.json"  # on a cloud's mana
 MOUNTS_FILE = "/var/lib/bootstrap/agent/mounts.json"  # on ssh: the disks for which the engine waits
 PEERS_FILE = "/run/bootstrap/peers.json"  # on ssh: the addresses that the port filter accepts
 HOOKS_FOLDER = "/etc/bootstrap/hooks"  # with a folder for each moment: pre-join, post-join, pre-drain
+MAX_RESTART_GRACE = 900  # seconds of its grace period that a task gets before its engine restarts
 HOOK_TIMEOUT = 600  # seconds for one script in these folders
 NO_INSTANCE = "i-00000000000000000"  # on AWS, for calls that only check a permission
+WITHOUT_ENGINE = "/var/lib/bootstrap/without-engine"  # exists on an SSH host that had no engine before the cluster
 STEPS_FOLDER = "/var/lib/bootstrap/steps"  # the last output of each hook, and the error of other steps of a boot
 INSTANCE_FILE = "/var/lib/bootstrap/instance"  # the machine for which the boot script has written the settings
 PROXY_FILE = "/etc/systemd/system/docker.service.d/bootstrap-proxy.conf"  # `docker.proxy`, as Environment= lines

@@ -42,6 +42,7 @@ class Configure(TypedDict):
     """New settings for the engine."""
 
     daemon: Mapping[str, Any]  # the inventory's settings for daemon.json
+    periods: NotRequired[Mapping[str, int | None]]  # the answer of the verb GRACE_PERIODS
 
 
 class AuthorizedKeys(TypedDict):

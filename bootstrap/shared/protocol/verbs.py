@@ -396,7 +396,7 @@ INSTALL: Verb[requests.Install, dict[str, str]] = Verb(
     "commands.install:install_self",
     STDIN,
 )  # answer: agent, the version that is installed now
-CONFIGURE: Verb[requests.Configure, Done] = Verb(
+CONFIGURE: Verb[requests.Configure, answers.Restarted] = Verb(
     "configure",
     "change the engine's settings and restart it; JSON on stdin",
     "member.configure:configure",

@@ -12,7 +12,7 @@ import pytest
 from bootstrap.agent.base.errors import Refused
 from bootstrap.agent.context import Paths, membership_lock
 from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.member.stop_tasks import UNKNOWN_GRACE, StopBeforeLeaving, stop_tasks
+from bootstrap.agent.member.stop_tasks import UNKNOWN_GRACE, StopBeforeLeaving, stop_slow_tasks, stop_tasks
 from bootstrap.agent.this_node import remember
 
 START = 10_000
@@ -168,3 +168,19 @@ def test_a_failed_stop_is_an_error_unless_the_container_is_gone():
     assert gone.stop({})
     with pytest.raises(EngineError, match="cannot stop"):
         stuck.stop({})
+
+
+def test_before_a_restart_only_tasks_with_a_long_period_are_stopped_and_awaited():
+    node = Node(db=25, hanging=500, usual=500, unknown=500)
+    periods = {"service-db": 60, "service-hanging": 20, "task-hanging": 40, "service-usual": None}
+
+    def replace_the_database():
+        if node.now() >= START + 30:
+            node.needs["successor"] = 500
+
+    stop_slow_tasks(
+        SimpleNamespace(engine=node, clock=node), {**periods, "service-successor": 60}, replace_the_database
+    )
+
+    assert sorted(name for name, _ in node.signals) == ["db", "hanging", "successor"]
+    assert (node.ends["db"], node.ends["hanging"], node.now()) == (START + 25, START + 40, START + 40)

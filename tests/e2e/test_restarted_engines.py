@@ -1,0 +1,57 @@
+"""A task that cannot be rescheduled gets its grace period before its engine restarts."""
+
+import json
+
+import pytest
+
+from tests.compatibility.test_upgrade_anonymous import IMAGE
+from tests.e2e.face import Face
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+
+INVENTORY = """\
+version: 2
+cluster: restarted
+provider: local
+managers: {count: 1, availability: active}
+pools: {web: {count: 1, docker: {daemon: {max-concurrent-downloads: %d}}}}
+hooks: {pre_join: [image.sh]}
+stacks: {shop: compose.yml}
+"""
+NODES = {"manager": "restarted-managers-a-1", "worker": "restarted-web-1"}
+SAVE_SLOWLY = "trap 'echo stop >>/data/log; sleep 20; echo saved >>/data/log; exit 1' TERM; sleep 3600 & wait"
+
+
+def describe_service(role):
+    return {
+        "image": "localhost:1/app:1",
+        "command": ["sh", "-c", SAVE_SLOWLY],
+        "stop_grace_period": "60s",
+        "volumes": [f"{role}:/data"],
+        "deploy": {"endpoint_mode": "dnsrr", "placement": {"constraints": [f"node.role == {role}"]}},
+    }
+
+
+def test_new_settings_and_a_backup_of_the_swarm_let_a_task_save_its_data(tmp_path):
+    face = Face(tmp_path / "cluster.yml")
+    stack = {"services": {role: describe_service(role) for role in NODES}, "volumes": dict.fromkeys(NODES)}
+    (tmp_path / "compose.yml").write_text(json.dumps(stack))
+    (tmp_path / "image.sh").write_text(IMAGE)
+    face.file.write_text(INVENTORY % 4)
+
+    def read_log(role):
+        return face.ssh(NODES[role], "cat", f"/var/lib/docker/volumes/shop_{role}/_data/log").split()
+
+    try:
+        face.up()
+        face.ssh(NODES["worker"], "docker", "run", "--detach", "--name=legacy", "localhost:1/app:1", "sleep", "3600")
+        face.file.write_text(INVENTORY % 5)
+        assert "`docker start legacy`" in face.run("up", str(face.file), "--yes").stderr
+        assert read_log("worker") == ["stop", "saved"]
+        face.ssh(NODES["worker"], "docker", "start", "legacy")
+
+        face.run("backup", str(face.file), "--yes")
+        assert read_log("manager") == ["stop", "saved"]
+        face.healthy()
+    finally:
+        face.run("down", str(face.file), "--yes", "--purge", code=None)
