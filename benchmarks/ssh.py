@@ -355,7 +355,7 @@ def numbers(text: str) -> list[int]:
 def parse() -> argparse.Namespace:
     """Return the options."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--jobs", type=lambda text: text.split(","), default=JOBS, help=f"({','.join(JOBS)})")
+    parser.add_argument("--jobs", nargs="+", choices=JOBS, default=JOBS)
     parser.add_argument("--size", type=numbers, default=[4, 10, 30], help="numbers of hosts (4,10,30)")
     parser.add_argument("--rtt", type=numbers, default=[0, 50], help="round trips in milliseconds (0,50)")
     parser.add_argument(

@@ -286,7 +286,7 @@ def test_a_problem_has_the_keys_of_the_json_output():
         "severity": "error",
         "where": "managers.count",
         "what": "2 managers do not tolerate more failures than 1",
-        "hint": "use 1 or 3, or set allow_even: true",
+        "hint": "use 1 or 3, or set allow_even: true at the top level",
     }
 
 

@@ -185,7 +185,8 @@ def _upgrade_notes(facts: InventoryFacts) -> Iterator[Note]:
     """Yield a note for each node that `roll --in-place` has drained to upgrade its engine."""
     for node in facts.nodes:
         if is_suspended(node["labels"]):
-            fix = f"if that run was interrupted, continue it with `{facts.command('roll', '--in-place')}`"
+            again = facts.command("roll", "--in-place")
+            fix = f"if that run was interrupted, continue it with `{again}`, and add --reboot if it had that option"
             yield Note("upgrading", node["hostname"], "it is drained while its engine is upgraded", fix)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from bootstrap.apps.data.doomed import list_doomed_volumes
+from bootstrap.apps.data.doomed import list_doomed_volumes, list_own_engines
 from bootstrap.checkpoint import reach
 from bootstrap.core.events import ChangeFailed, ChangeSkipped, Event
 from bootstrap.core.phases.console import Console
@@ -57,13 +57,17 @@ def delete_cluster(
     """
     with session.locked("down", console.lock_timeout, unmigrated=True):
         plan = session.plan_down(purge=purge)
-        volumes = list_doomed_volumes(session.cluster, session.provider, purge=purge) if plan else []
+        spared = list_own_engines(session.provider) if plan and purge and session.cluster.by_hosts else []
+        volumes = list_doomed_volumes(session.cluster, session.provider, purge=purge, spared=spared) if plan else []
         deletion = Deletion(plan, volumes, _list_disks(session, console, plan))
         reach("down.planned")
         if plan:
             console.show_plan(plan, asks=True)
             for part in list_unlisted(change.resource for change in plan.changes):
                 console.say(f"cannot list the {part.name}, so only the rest is deleted: {part.error}", level="warning")
+            if spared:
+                what = "these hosts keep their engine and its volumes, because it is older than the cluster"
+                console.say(f"{what}: {', '.join(spared)}", level="warning")
             confirm(deletion)
             reach("down.agreed")
             console.start_progress()

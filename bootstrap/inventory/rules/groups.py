@@ -87,7 +87,7 @@ def _check_managers(draft: Draft, loc: Loc, group: Group) -> Iterator[Flaw]:
         yield Flaw("E032", place, what, f"use at most {MAX_MANAGERS}, because more slow down all changes")
     elif count % 2 == 0 and not draft.file.allow_even:
         what = f"{count} managers do not tolerate more failures than {count - 1}"
-        yield Flaw("E031", place, what, f"use {count - 1} or {count + 1}, or set allow_even: true")
+        yield Flaw("E031", place, what, f"use {count - 1} or {count + 1}, or set allow_even: true at the top level")
     elif count == 1:
         yield Flaw("W031", place, "a single manager tolerates no failure", "use 3 in production", is_remark=True)
     elif count > MANY_MANAGERS:

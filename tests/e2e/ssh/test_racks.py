@@ -195,6 +195,8 @@ def test_down_keeps_engines_and_their_data(racks: Racks, face: Face) -> None:
     kept, bare, off = (racks.by_name[name] for name in ("w2", "w1", "w3"))
     output_of(kept, "tar -c /usr/share/doc 2>/dev/null | docker import - kept:1 >/dev/null")
     output_of(bare, "touch /var/lib/bootstrap/without-engine")  # as on a host without an engine
+    output_of(kept, "docker volume create stays")
+    output_of(bare, "docker volume create goes")
     power.cut(off)
 
     message = face.run("down", str(face.file), "--yes", "--purge", code=1).stderr
@@ -203,6 +205,10 @@ def test_down_keeps_engines_and_their_data(racks: Racks, face: Face) -> None:
     face.run("down", str(face.file), "--yes", "--purge")
 
     assert "w3: " in message
+    said = dict(line.rpartition(": ")[::2] for line in message.splitlines())
+    (deleted,) = (names.split(", ") for what, names in said.items() if what.endswith("with all their files"))
+    (spared,) = (names.split(", ") for what, names in said.items() if what.endswith("older than the cluster"))
+    assert ("goes" in deleted, "stays" in deleted, "w1" in spared, "w2" in spared) == (True, False, False, True)
     assert "bootstrap down" in refused
     assert output_of(kept, "docker images -q kept:1")
     assert sh(bare, "command -v dockerd").stdout == ""

@@ -1,7 +1,7 @@
 #> everything-at-once.yml:18:10: error[E023]: cluster: 'Prod' is not a valid cluster name; use up to 32 lowercase letters, digits and dashes, with a letter first and no dash at the end
 #> everything-at-once.yml:20:1: error[E021]: manger: unknown key 'manger'; did you mean 'managers'?
 #> everything-at-once.yml:21:10: error[E020]: protect: expected true or false, got string; write true or false, without quotes
-#> everything-at-once.yml:22:19: error[E031]: managers.count: 4 managers do not tolerate more failures than 3; use 3 or 5, or set allow_even: true
+#> everything-at-once.yml:22:19: error[E031]: managers.count: 4 managers do not tolerate more failures than 3; use 3 or 5, or set allow_even: true at the top level
 #> everything-at-once.yml:22:22: error[E036]: managers.min: managers cannot have 'min': the number of managers is fixed; remove it, or move it to a pool
 #> everything-at-once.yml:22:37: error[E035]: managers.image: 'ubuntu-2404' is not a valid image on aws; did you mean 'ubuntu-24.04'?
 #> everything-at-once.yml:23:15: error[E059]: aws.region: 'nowhere' is not a valid AWS region; use a value such as eu-central-1
