@@ -42,7 +42,9 @@ def suspend(context: Context, node_id: str, timeout: float, if_silent: str = EST
     watch = Watch(context, context.store.read()[0])  # samples the nodes, and remembers which managers are stable
     with suppress(*RETRYABLE):
         watch.sample()  # the time in which they must be stable begins now, and passes during the drain
-    _wait(context, end, _missing_tasks(context))
+    node = nodes.ask_leader(context.clock, lambda: nodes.find(nodes.read(context.engine), node_id))
+    if not (node and is_suspended(node.labels)):  # else the services with a home there would be awaited in vain
+        _wait(context, end, _missing_tasks(context))
     answer = emptying.empty(context, node_id, end - context.clock.now(), "the node's engine is upgraded")
     nodes.change(context.engine, node_id, _drain)
     drained_at = context.clock.now()

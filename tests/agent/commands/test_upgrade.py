@@ -144,6 +144,8 @@ def test_the_next_node_waits_until_tasks_have_returned(cluster: Cluster) -> None
     after(cluster, 10, lambda: status.update(RunningTasks=2))
 
     upgrade.suspend(context, target, 60)
+    status.update(RunningTasks=1)
+    upgrade.suspend(context, target, 30)  # as before its reboot: it has no tasks left to lose
 
     assert spec(cluster, "i-04") == ("drain", "upgrade")
 
