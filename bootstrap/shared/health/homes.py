@@ -185,7 +185,9 @@ def note_homes(facts: Facts) -> Iterator[Note]:
         node = _find_node(facts, volume)
         if (node is None or node["state"] == "down") and not _judge(facts, volume):
             message = f"the services of volume {volume} wait for {describe_home(home)}, which has their data"
-            yield Note("home_down", None, message, f"if it does not return, {_advise_on_loss(facts, volume, home)}")
+            has_successor = home["is_disk"] and node is None
+            first = "wait for the disk's next machine; if none joins" if has_successor else "if it does not return"
+            yield Note("home_down", None, message, f"{first}, {_advise_on_loss(facts, volume, home)}")
         elif node and facts.outline.on_cloud and not home["is_disk"]:
             message = f"volume {volume} is on the boot disk, which is deleted if the group replaces this machine"
             move = facts.command("move", min(home["services"]), "NODE")
