@@ -172,11 +172,11 @@ def test_two_backups_on_one_manager_do_not_delete_each_other_s_copy(
             waits.set()
         return lock(context, name)
 
-    def restart_late(context: Context, timeout: float) -> None:
+    def restart_late(*arguments) -> None:
         if second.ident is None:
             second.start()
             assert waits.wait(60)
-        restart(context, timeout)
+        restart(*arguments)
 
     monkeypatch.setattr(backup, "machine_lock", take_lock)
     monkeypatch.setattr(backup, "restart_engine", restart_late)
