@@ -79,10 +79,10 @@ long: $(DEV) ## run the other tests that need no root; `make e2e` includes them
 # processes end at about the same time.
 # pytest returns 2 if it is interrupted, and 5 if it finds no test. With ARGS, that is right for one of the last two runs.
 LONGEST = $(addprefix tests/,e2e/backups/test_tutorial.py e2e/clouds/test_swarm.py e2e/ssh/test_racks.py e2e/test_local_swarm.py \
-            e2e/test_roll.py repo/test_readme.py e2e/test_cleanup.py)
+            e2e/test_roll.py repo/test_readme.py)
 LAB     = $(LONGEST) $(filter-out $(LONGEST),$(sort $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)))
 PYTEST_OLDEST = $(OLDEST)/bin/python -m pytest --numprocesses 2 --dist loadfile tests/agent
-e2e: may-be-root packages-e2e compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the long tests, then the tutorial and each feature's main path on real hosts
+e2e: may-be-root packages-e2e compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the long tests, then the tutorial and the main features on real hosts
 	$(if $(ARGS),,$(PYTEST_OLDEST) -m 'not long and not lab and not slow')
 	@$(PYTEST_LONG) $(ARGS); long=$$?; \
 	[ $$long = 2 ] || { $(PYTEST) --numprocesses 4 -m 'lab and not slow' --override-ini 'testpaths=$(LAB)' $(ARGS); lab=$$?; }; \

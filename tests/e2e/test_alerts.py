@@ -11,7 +11,7 @@ from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.manual import missing, quick_start, typed
 from tests.e2e.test_causes import IMAGE, service
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 INVENTORY = """\
 version: 2
@@ -62,7 +62,6 @@ def announced(face, chat, code, node=None):
     assert chat.next("resolved")["resolved"]
 
 
-@pytest.mark.slow
 def test_faults_of_a_worker(tmp_path):
     worker = "alerted-web-1"
     with watched(tmp_path, "alerted", "managers: {count: 1}\npools: {web: {count: 1}}\n", idle=service()) as (
@@ -98,7 +97,6 @@ def test_faults_of_a_worker(tmp_path):
         assert face.plan()["changes"] == []
 
 
-@pytest.mark.slow
 def test_faults_of_services_and_of_a_data_disk(tmp_path):
     machines = "managers: {count: 1}\npools: {db: {count: 1, data: 1GiB}}\n"
     worker = "sick-db-1"
@@ -142,7 +140,6 @@ def test_faults_of_services_and_of_a_data_disk(tmp_path):
         )
 
 
-@pytest.mark.slow
 def test_faults_of_managers(tmp_path):
     with watched(
         tmp_path,

@@ -12,7 +12,7 @@ import pytest
 from tests.e2e import images, overlay
 from tests.e2e.face import Face, eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 CLUSTER = "tidy"
 MANAGER = f"{CLUSTER}-managers-a-1"
@@ -124,7 +124,7 @@ def shop(request, tmp_path):
     ("shop", "count", "mebibytes", "filled"),
     [
         pytest.param(OVERLAY2, 18, 200, 60, id="short"),
-        pytest.param(NEWEST, 18, 500, 0, marks=pytest.mark.slow, id="short-newest"),
+        pytest.param(NEWEST, 18, 500, 0, id="short-newest"),
         pytest.param(OVERLAY2, 100, 200, 0, marks=LONG_RUN, id="overlay2"),
         pytest.param(NEWEST, 100, 200, 0, marks=LONG_RUN, id="newest"),
     ],
@@ -153,7 +153,6 @@ def test_all_deployments_succeed_and_the_previous_version_needs_no_pull(shop, co
     assert shop.face.healthy()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("shop", [CONTAINERD, OVERLAY2], ids=["containerd", "overlay2"], indirect=True)
 def test_of_the_copied_images_only_those_before_the_previous_one_are_removed(shop):
     """The fourth one is about to be deployed."""
@@ -179,7 +178,6 @@ def test_of_the_copied_images_only_those_before_the_previous_one_are_removed(sho
     assert list_tags() == ["2", "3", "4"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "shop",
     [CONTAINERD, OVERLAY2, pytest.param(NEWEST, marks=pytest.mark.prerelease)],

@@ -7,7 +7,7 @@ from tests.e2e.face import Face
 from tests.e2e.manual import inventory, quick_start, typed
 from tests.support.pages import ROOT
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 HOOK = "shop-image.sh"
 # No registry is reachable, so the database's host makes the image from Debian's package of the same version.

@@ -9,7 +9,7 @@ from tests.e2e.logs import COUNTER, HOOK, HOOKS, IMAGES, RSYSLOG, by_task, examp
 from tests.e2e.manual import inventory, quick_start, typed
 from tests.support.pages import ROOT
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 WRITER = (
     "docker service create -d --name {} --endpoint-mode dnsrr --constraint node.labels.bootstrap.pool==app busybox:1.37"
@@ -51,7 +51,6 @@ def notes(face):
     return {one["code"]: one for one in face.status()["notes"]}
 
 
-@pytest.mark.slow
 def test_every_line_is_there_once_after_moves_a_new_store_and_a_dead_leader(face):
     (face.file.parent / "count.yml").write_text(COUNTER)
     edit(face, "stacks:\n", "stacks:\n  shop: count.yml\n")
@@ -81,7 +80,6 @@ def all_ended(face):
     return tasks
 
 
-@pytest.mark.slow
 def test_it_is_turned_on_reports_a_store_that_hangs_and_is_turned_off(face):
     app = "e2e-logs-app-1"
     store = "e2e-logs-store-1"

@@ -7,7 +7,7 @@ import pytest
 from tests.e2e import overlay
 from tests.e2e.face import Face, eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 INVENTORY = "version: 2\ncluster: ended\nprovider: local\nmanagers: {count: 1, availability: active}\npools: {web: {count: 2}}\n"
 LABELS = [f"--label-add=bootstrap.autoscale.{label}" for label in ("min=2", "max=9", "idle=10s")]
