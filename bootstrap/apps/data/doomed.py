@@ -14,6 +14,7 @@ from bootstrap.shared.protocol.homes import LOCAL, ON_NODE
 from bootstrap.shared.protocol.names import WITHOUT_ENGINE
 
 MAX_ASKED = 64  # machines. In a larger cluster, asking them all would delay `down` by minutes
+_HAS_OWN_ENGINE = ("sh", "-c", f"[ ! -e {WITHOUT_ENGINE} ] && command -v dockerd")
 
 
 def list_own_engines(provider: Provider) -> list[str]:
@@ -21,7 +22,7 @@ def list_own_engines(provider: Provider) -> list[str]:
 
     def has_own(host: Instance) -> bool:
         try:
-            return provider.runner(host).run(["test", "-e", WITHOUT_ENGINE]).code == 1
+            return provider.runner(host).run(_HAS_OWN_ENGINE).code == 0
         except BootstrapError:  # the deletion fails for this host, and says why
             return False
 
