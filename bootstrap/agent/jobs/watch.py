@@ -6,7 +6,7 @@ import base64
 
 from bootstrap.agent.context import Context
 from bootstrap.agent.engine.api import Engine, EngineError
-from bootstrap.agent.logs.containers import read_task_log
+from bootstrap.agent.logs.containers import Line, read_task_log
 from bootstrap.agent.stacks import leases, runner
 from bootstrap.agent.stacks.migrations import find_job
 from bootstrap.agent.swarm.services import Service
@@ -36,22 +36,24 @@ def watch_job(context: Context, name: str, cursor: Cursor | None = None) -> JobS
             return {"ended": True, "code": None, "error": "its job was removed", "node": ""}
         state = runner.describe_state(context, job)  # first, so that the output of an ended job is complete
         if cursor is not None:
-            state = _add_output(context.engine, job.id, state, dict(cursor))
+            state = _add_output(context.engine, job, state, dict(cursor))
             state = _mark_damage(job, state)
         if state["ended"] or state.get("output"):
             break
     return state
 
 
-def _add_output(engine: Engine, job: str, state: JobState, cursor: Cursor) -> JobState:
+def _add_output(engine: Engine, job: Service, state: JobState, cursor: Cursor) -> JobState:
     """Return the state with the output after the cursor, and the new cursor. It is `incomplete` if the log cannot be read."""
-    task = runner.find_task(engine, job)
+    task = runner.find_task(engine, job.id)
     if not task.container_id:
         return state
-    newest = max((stamp for stamp, _ in cursor.values()), default="")
     try:
-        stdout, has_more_stdout = _read_stream(engine, task.id, "stdout", cursor, newest)
-        stderr, has_more_stderr = _read_stream(engine, task.id, "stderr", cursor, newest)
+        logs = {stream: _read_log(engine, task, stream, cursor) for stream in ("stdout", "stderr")}
+        if _has_gap(logs, cursor, is_json=_has_json_log(job)):
+            return {**state, "incomplete": True}
+        stdout, has_more_stdout = _take_new(logs["stdout"], "stdout", cursor)
+        stderr, has_more_stderr = _take_new(logs["stderr"], "stderr", cursor)
         ended = state["ended"] and not has_more_stdout and not has_more_stderr
         is_incomplete = ended and not _is_at_end(engine, task, cursor)
     except EngineError:
@@ -75,28 +77,53 @@ def _mark_damage(job: Service, state: JobState) -> JobState:
     The driver json-file replaces bytes that are not UTF-8 with U+FFFD. Output without a null byte counts as text, which
     stays readable.
     """
-    if job.template.raw.get("LogDriver", {}).get("Name") != "json-file":
+    if not _has_json_log(job):
         return state
     stdout = b"".join(base64.b64decode(data) for stream, data in state.get("output", ()) if stream == "stdout")
     return {**state, "damaged": True} if b"\0" in stdout and "\ufffd".encode() in stdout else state
 
 
-def _read_stream(engine: Engine, task: str, stream: str, cursor: Cursor, newest: str) -> tuple[list[_Piece], bool]:
+def _has_json_log(job: Service) -> bool:
+    return bool(job.template.raw.get("LogDriver", {}).get("Name") == "json-file")
+
+
+def _read_log(engine: Engine, task: Task, stream: str, cursor: Cursor) -> list[Line]:
+    """Return the lines of one stream from the cursor's line on."""
+    last, _ = cursor.get(stream, ("", 0))
+    since = parse_whole_seconds(last) if last else None
+    return [line for line in read_task_log(engine, task.id, since=since, **{stream: 1}) if line.stamp >= last]
+
+
+def _has_gap(logs: dict[str, list[Line]], cursor: Cursor, *, is_json: bool) -> bool:
+    """Return whether output can be missing before these lines, as after the engine has rotated the log.
+
+    The line that was read last must still be there, and so must the first unread one of a full answer. Before anything
+    was read, only the log's size shows that it can have been rotated.
+    """
+    if not cursor:
+        parts = (part for lines in logs.values() for line in lines for part in line.parts)
+        return sum(_bound_record(part, is_json=is_json) for part in parts) >= runner.KEPT_LOG_BYTES
+    newest = max(stamp for stamp, _ in cursor.values())
+    needed = {stream: stamp for stream, (stamp, skipped) in cursor.items() if skipped == 0 or stamp == newest}
+    return any(stamp not in {line.stamp for line in logs[stream]} for stream, stamp in needed.items())
+
+
+def _bound_record(data: bytes, *, is_json: bool) -> int:
+    """Return the most bytes that a record can take in the log's file, with its time, its stream and its framing."""
+    if is_json:
+        return 6 * len(data) + 80  # JSON writes `<` as \u003c
+    return len(data) + len(data) // 100 + 40  # the parts of a long line also have its ID
+
+
+def _take_new(lines: list[Line], stream: str, cursor: Cursor) -> tuple[list[_Piece], bool]:
     """Return the output of one stream after the cursor, and whether there is more. Advances `cursor` in place.
 
     Output is counted in bytes per timestamp, because all parts of a long line have the same timestamp.
-
-    Raises EngineError if output is missing, as after the engine has rotated the log. That shows in a line that was
-    still unread, or in the `newest` one that was read of both streams.
     """
     last, skipped = cursor.get(stream, ("", 0))
-    since = parse_whole_seconds(last) if last else None
     by_time: dict[str, bytes] = {}
-    for line in read_task_log(engine, task, since=since, **{stream: 1}):
-        if line.stamp >= last:
-            by_time[line.stamp] = by_time.get(line.stamp, b"") + b"".join(line.parts)
-    if last and last not in by_time and (skipped == 0 or last == newest):
-        raise EngineError("the log of the job has a gap")
+    for line in lines:
+        by_time[line.stamp] = by_time.get(line.stamp, b"") + b"".join(line.parts)
     pieces = list[_Piece]()
     size = 0
     for stamp, data in by_time.items():

@@ -40,9 +40,8 @@ def name_volume(context: Context, request: VolumeName) -> Done:
         raise AgentError(what, where=f"service {request['service']}", fix=fix, code="data_guard") from error
     replace_file(os.path.join(old, MOVED), name)  # so it counts as data until its task has ended
     birth = read_birth(container)
-    os.utime(
-        os.path.dirname(new), (birth.created, birth.created)
-    )  # for `read_creation`: the files still count as written
+    # `read_creation` then returns this time, so that the files still count as written.
+    os.utime(os.path.dirname(new), (birth.created, birth.created))
     note_copy(new, birth)
     return {"named": True}
 

@@ -21,7 +21,8 @@ _PENDING_TIMEOUT = 30.0  # seconds for a job whose node accepts no tasks
 _END_TIMEOUT = 15.0  # seconds; the engine kills a container after ten
 _NOT_STARTED = (126, 127, 128)  # exit codes with which the engine reports that it could not start the command
 _PIN = "node.id=="
-_LOG_OPTIONS = {"max-size": "50m", "max-file": "2"}
+_LOG_OPTIONS = {"max-size": "50m", "max-file": "3"}
+KEPT_LOG_BYTES = 100_000_000  # so a log that has lost its beginning has at least two full files
 # With `MaxAttempts`, swarm keeps the ended task whatever its task history limit is. If it deleted that task, it would
 # start another one in the empty slot.
 _ONCE = {"Condition": "none", "MaxAttempts": 1}

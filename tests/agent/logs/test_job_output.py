@@ -1,6 +1,7 @@
 """The output of a job counts as complete only if no line is missing."""
 
 import base64
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,6 +10,7 @@ from bootstrap.agent.logs.containers import Line
 from bootstrap.agent.swarm.tasks import Task
 
 ENDED = {"ended": True, "code": 0, "error": "", "node": "m1"}
+JOB = SimpleNamespace(id="job", template=SimpleNamespace(raw={"LogDriver": {"Name": "local"}}))
 
 
 class Log:
@@ -35,7 +37,7 @@ class Log:
 
     def read(self):
         """Return the new output, and whether it is the last, `incomplete`, or followed by `more`."""
-        state = watch._add_output(None, "job", ENDED, dict(self.cursor))
+        state = watch._add_output(None, JOB, ENDED, dict(self.cursor))
         self.cursor = state.get("cursor", self.cursor)
         text = "".join(base64.b64decode(data).decode() for _, data in state.get("output", ()))
         return text, "incomplete" if state["incomplete"] else "last" if state["ended"] else "more"
@@ -79,3 +81,12 @@ def test_lines_that_were_read_may_be_rotated_away(log):
     del log.lines[0]
 
     assert log.read() == ("c", "last")
+
+
+@pytest.mark.parametrize(("letters", "outcome"), [("a", ("ax", "last")), ("ab", ("", "incomplete"))])
+def test_a_log_that_is_full_at_its_first_read_can_lack_its_beginning(log, monkeypatch, letters, outcome):
+    monkeypatch.setattr(watch.runner, "KEPT_LOG_BYTES", 100)
+    log.write(letters)
+    log.write("x", "stderr")
+
+    assert log.read() == outcome
