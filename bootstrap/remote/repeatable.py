@@ -11,6 +11,7 @@ REPEATABLE = frozenset(
         verbs.AWAIT_JOB,
         verbs.AWAIT_RUN,
         verbs.AWAIT_TASKS,
+        verbs.CHECK_CONTAINERS,
         verbs.CHOOSE_BACKUP,
         verbs.COMPARE_VOLUMES,
         verbs.COUNT_LAYERS,

@@ -108,6 +108,7 @@ class NodeSettings(OnlyUpdated):
         """
         del old
         self._check()
+        self.agent.call(verbs.CHECK_CONTAINERS)
         before = self.late()
         self.say(f"{self.name}: rescheduling its tasks")
         self.reschedule_tasks()
@@ -131,13 +132,10 @@ class NodeSettings(OnlyUpdated):
         timeout = self.patience + MAX_RESTART_GRACE + 2 * RESTART_TIMEOUT
         try:
             with awaiting(f"the last tasks of {self.name} to stop, and for its engine to restart"):
-                answer = self.agent.call(verbs.CONFIGURE, *options, document=document, timeout=timeout)
+                self.agent.call(verbs.CONFIGURE, *options, document=document, timeout=timeout)
         except BootstrapError as error:
             error.what = restore_written(error.what, self.daemon)  # shows variables instead of their values
             raise
-        if stopped := " ".join(answer.get("stopped", ())):
-            what = "the restart has stopped containers outside the swarm that have no restart policy"
-            self.say(f"warning: {self.name}: {what}; to start them, run `docker start {stopped}` on that machine")
 
     def _check(self) -> None:
         """Raise BootstrapError if dockerd would not start with the settings. Running containers are not affected."""

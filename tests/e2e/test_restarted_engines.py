@@ -1,4 +1,4 @@
-"""A task that cannot be rescheduled gets its grace period before its engine restarts."""
+"""What happens to the containers that are still on a node when its engine restarts."""
 
 import json
 
@@ -19,6 +19,8 @@ hooks: {pre_join: [image.sh]}
 stacks: {shop: compose.yml}
 """
 NODES = {"manager": "restarted-managers-a-1", "worker": "restarted-web-1"}
+RUN = ("docker", "run", "--detach")
+SLEEP = ("localhost:1/app:1", "sleep", "3600")
 SAVE_SLOWLY = "trap 'echo stop >>/data/log; sleep 20; echo saved >>/data/log; exit 1' TERM; sleep 3600 & wait"
 
 
@@ -32,7 +34,7 @@ def describe_service(role):
     }
 
 
-def test_new_settings_and_a_backup_of_the_swarm_let_a_task_save_its_data(tmp_path):
+def test_new_settings_and_a_backup_of_the_swarm_lose_no_data_and_no_container(tmp_path):
     face = Face(tmp_path / "cluster.yml")
     stack = {"services": {role: describe_service(role) for role in NODES}, "volumes": dict.fromkeys(NODES)}
     (tmp_path / "compose.yml").write_text(json.dumps(stack))
@@ -44,14 +46,20 @@ def test_new_settings_and_a_backup_of_the_swarm_let_a_task_save_its_data(tmp_pat
 
     try:
         face.up()
-        face.ssh(NODES["worker"], "docker", "run", "--detach", "--name=legacy", "localhost:1/app:1", "sleep", "3600")
+        for node in NODES.values():
+            face.ssh(node, *RUN, "--name=legacy", *SLEEP)
+            face.ssh(node, *RUN, "--name=brief", "--rm", *SLEEP)
         face.file.write_text(INVENTORY % 5)
-        assert "`docker start legacy`" in face.run("up", str(face.file), "--yes").stderr
-        assert read_log("worker") == ["stop", "saved"]
-        face.ssh(NODES["worker"], "docker", "start", "legacy")
 
-        face.run("backup", str(face.file), "--yes")
-        assert read_log("manager") == ["stop", "saved"]
+        for role, verb in (("worker", "up"), ("manager", "backup")):
+            error = face.json(verb, "--yes", code=None)["error"]
+            assert (error["code"], error["what"].rpartition(": ")[2]) == ("data_guard", "brief")
+            face.ssh(NODES[role], "docker", "cp", "brief:/data", "/root/saved")
+            face.ssh(NODES[role], "docker", "stop", "--time=0", "brief")
+
+            face.run(verb, str(face.file), "--yes")
+            assert read_log(role) == ["stop", "saved"]
+            assert "legacy" in face.ssh(NODES[role], "docker", "ps", "--format={{.Names}}").split()
         face.healthy()
     finally:
         face.run("down", str(face.file), "--yes", "--purge", code=None)

@@ -315,6 +315,8 @@ class FakeRunner:
         if verb == "configure-swarm":
             world.options = document
             return world.options
+        if verb == "containers":
+            return {"done": True}
         if verb == "list-unmanaged":
             return {"places": world.unmanaged.get(world.machines[self.hostname].id, {})}
         if verb in {"mounted", "reported-volumes", "list-anonymous", "list-copies", "read-states"}:

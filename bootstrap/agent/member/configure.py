@@ -20,14 +20,14 @@ from bootstrap.agent.swarm.lease import Lease
 from bootstrap.agent.swarm.watch import Watch
 from bootstrap.agent.this_node import observe
 from bootstrap.shared.guard import delaying
-from bootstrap.shared.protocol.answers import Done, Restarted
+from bootstrap.shared.protocol.answers import Done
 from bootstrap.shared.protocol.config import needs_restart
-from bootstrap.shared.protocol.names import TASK_LABEL
 from bootstrap.shared.protocol.polling import polls
 
 from . import unlock
 from .daemon import host_config, inventory_settings, replace_config, save_settings, write
 from .daemon_text import text
+from .other_containers import keeping_containers, start_containers
 from .running_engine import wait_for_engine
 from .stop_tasks import stop_slow_tasks
 
@@ -35,28 +35,20 @@ _REJOIN_TIMEOUT = 120.0  # seconds until a restarted engine must be a member of 
 _Renew = Callable[[], None]  # renews the lease; on a worker it does nothing
 
 
-def configure(context: Context, document: Any, timeout: float) -> Restarted:
+def configure(context: Context, document: Any, timeout: float) -> Done:
     """Apply the settings in `document`, which is a `requests.Configure`, and restart the engine with them.
 
-    `timeout` is the seconds that a manager waits for the others to be stable.
+    Returns {"restarted": False} if the engine already has these settings, else {"restarted": True}. `timeout` is the
+    seconds that a manager waits for the others to be stable.
     """
     settings = _check_settings(context, document)
     wait_for_engine(context, min(timeout, _REJOIN_TIMEOUT))
     if inventory_settings(context) == settings and _read_running_settings(context) == canonical(settings):
+        start_containers(context)  # an earlier call may have been interrupted
         return {"restarted": False}
-    with _hold_lease(context, timeout) as renew, membership_lock(context):
-        others = _list_other_containers(context)
-        renew()  # waiting for the lock may have taken long
-        stop_slow_tasks(context, document.get("periods", {}), renew)
+    with _prepare_restart(context, timeout, document.get("periods", {})) as renew:
         _apply(context, settings, renew)
-    stopped = sorted(others - _list_other_containers(context)) if others else []
-    return {"restarted": True, "stopped": stopped} if stopped else {"restarted": True}
-
-
-def _list_other_containers(context: Context) -> set[str]:
-    """Return the names of the running containers that are no tasks."""
-    running = context.engine.request("GET", "/containers/json") or ()
-    return {raw["Names"][0].lstrip("/") for raw in running if TASK_LABEL not in (raw.get("Labels") or {})}
+    return {"restarted": True}
 
 
 def configure_logs(context: Context, document: Any) -> Done:
@@ -82,11 +74,18 @@ def configure_logs(context: Context, document: Any) -> Done:
 
 def restart_engine(context: Context, timeout: float, periods: Mapping[str, int | None]) -> None:
     """Restart the engine with its present settings. A manager waits until all others are stable, as in `configure`."""
-    with _hold_lease(context, timeout) as renew, membership_lock(context):
-        renew()  # waiting for the lock may have taken long
-        stop_slow_tasks(context, periods, renew)
+    with _prepare_restart(context, timeout, periods) as renew:
         _restart(context)
         _wait_for_member(context, wanted=None, renew=renew)
+
+
+@contextlib.contextmanager
+def _prepare_restart(context: Context, timeout: float, periods: Mapping[str, int | None]) -> Iterator[_Renew]:
+    """Protect the quorum and the containers during the block, which restarts the engine."""
+    with _hold_lease(context, timeout) as renew, membership_lock(context), keeping_containers(context):
+        renew()  # waiting for the lock may have taken long
+        stop_slow_tasks(context, periods, renew)
+        yield renew
 
 
 def _check_settings(context: Context, document: Any) -> dict[str, Any]:

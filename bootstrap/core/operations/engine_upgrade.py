@@ -22,7 +22,7 @@ from bootstrap.model.resource import Disruption, OnlyUpdated
 from bootstrap.remote.agent import Agent
 from bootstrap.remote.runner import CommandFailed, Result
 from bootstrap.shared.protocol import verbs
-from bootstrap.shared.protocol.answers import Emptied
+from bootstrap.shared.protocol.answers import Done, Emptied
 from bootstrap.shared.protocol.control import NO_CONTROL, timer
 from bootstrap.shared.protocol.polling import polls
 from bootstrap.swarm.containers import LastTasks, SilentNode, call_drain, is_incomplete
@@ -54,6 +54,7 @@ class EngineUpgrade(OnlyUpdated):
         """Upgrade the host, and return when the node is in service again. After a failure, another call continues."""
         del old
         timeouts = self.host.pool.timeouts
+        self._call_host(verbs.CHECK_CONTAINERS)
         self.host.run("fetch", self.host.timeout)  # the download comes first, while the node is still in service
         reach("upgrade.fetched")
         try:
@@ -66,6 +67,7 @@ class EngineUpgrade(OnlyUpdated):
                 return
             # Each further attempt suspends the node again, since another manager may have failed meanwhile.
             arguments = ["reboot"] if self.reboot else []
+            self._call_host(verbs.NOTE_CONTAINERS)
             self.host.install(self.session.clock, *arguments, before_retry=self._suspend)
             reach("upgrade.installed")
             if self.reboot:
@@ -74,6 +76,7 @@ class EngineUpgrade(OnlyUpdated):
             self._wait_until(self._is_ready, float(timeouts.healthy), "the node is not ready after its upgrade")
             reach("upgrade.ready")
             self._activate()
+            self._call_host(verbs.START_CONTAINERS)  # a drained node cannot attach them to overlay networks
         except BootstrapError as error:
             self._recover_from(error)
             raise
@@ -100,6 +103,9 @@ class EngineUpgrade(OnlyUpdated):
         answer = call_drain(view, verbs.DRAIN, *arguments, timeout=timeout + AGENT_TIMEOUT)
         report_interrupted(answer, self.name, self.session.say)
         return answer
+
+    def _call_host(self, verb: verbs.Verb[None, Done]) -> None:
+        Agent(self.host.connect(), self.name).call(verb, timeout=self.host.timeout)
 
     def _activate(self) -> None:
         self.session.ask().agent.call(verbs.ACTIVATE, self.id, "--upgrade", timeout=AGENT_TIMEOUT)
@@ -146,4 +152,5 @@ class EngineUpgrade(OnlyUpdated):
             if error.code not in {"unreachable", "timeout"} and self._is_ready():
                 self._activate()
                 node_state = f"{self.name} is in service again"
+                self._call_host(verbs.START_CONTAINERS)
         error.fix = "; ".join(filter(None, [error.fix, node_state]))

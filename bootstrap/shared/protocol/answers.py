@@ -17,13 +17,6 @@ MAX_FAILURES = 50  # failed tasks that are reported for one service; the newest 
 Done = dict[str, bool]  # a single key, such as {"removed": true}; false if there was nothing to do
 
 
-class Restarted(TypedDict):
-    """The answer to new settings for the engine."""
-
-    restarted: bool  # false if it already had them
-    stopped: NotRequired[list[str]]  # the names of the containers outside the swarm that have not started again
-
-
 class StoredControl(TypedDict):
     """The control object, as this node reads it from its store."""
 

@@ -396,13 +396,19 @@ INSTALL: Verb[requests.Install, dict[str, str]] = Verb(
     "commands.install:install_self",
     STDIN,
 )  # answer: agent, the version that is installed now
-CONFIGURE: Verb[requests.Configure, answers.Restarted] = Verb(
+CONFIGURE: Verb[requests.Configure, Done] = Verb(
     "configure",
     "change the engine's settings and restart it; JSON on stdin",
     "member.configure:configure",
     STDIN,
     _TIMEOUT,
 )
+_CONTAINERS: Verb[None, Done] = Verb(
+    "containers", "keep the containers outside the swarm through a restart", _BY_VARIANT, ("action", VARIANTS)
+)
+CHECK_CONTAINERS: Verb[None, Done] = _CONTAINERS.variant("check", "member.other_containers:check_containers")
+NOTE_CONTAINERS: Verb[None, Done] = _CONTAINERS.variant("note", "member.other_containers:note_containers")
+START_CONTAINERS: Verb[None, Done] = _CONTAINERS.variant("start", "member.other_containers:start_containers")
 
 # Networks and stacks, on a manager
 CREATE_NETWORK: Verb[Network, Done] = Verb(

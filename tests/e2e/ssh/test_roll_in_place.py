@@ -181,6 +181,11 @@ def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Call
     face = racks.face
     try:
         before = racks.form()
+        worker = racks.bare.by_name["w1"]
+        run = "docker run --detach --entrypoint= --name={} $(docker images -q | head -1) sleep 9999"
+        output_of(worker, f"{run.format('legacy')} && {run.format('brief --rm')}")
+        assert "`--rm`: brief" in face.run("roll", str(face.file), "--in-place", "--yes", code=None).stderr
+        output_of(worker, "docker stop --time=0 brief")
         killed = {"BOOTSTRAP_CHECKPOINT": f"{random.Random(SEED).choice(STEPS)}:2=kill"}
         (manual,) = (
             block.text for block in blocks(ROOT / "docs/guides/machines.md", "sh") if block.mark == "test: roll"
@@ -189,6 +194,7 @@ def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Call
             first = face.run("roll", str(face.file), "--in-place", "--yes", code=-9, env=killed).stderr
             second = type_for_racks(manual, face.file)
         after = face.healthy()
+        assert "legacy" in output_of(worker, "docker ps --format {{.Names}}").split()
     finally:
         racks.bare.down()
 
