@@ -182,7 +182,7 @@ def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Call
     try:
         before = racks.form()
         worker = racks.bare.by_name["w1"]
-        run = "docker run --detach --entrypoint= --name={} $(docker images -q | head -1) sleep 9999"
+        run = "docker run --detach --name={} hello:roll perl -e 'sleep 9999'"
         output_of(worker, f"{run.format('legacy')} && {run.format('brief --rm')}")
         assert "`--rm`: brief" in face.run("roll", str(face.file), "--in-place", "--yes", code=None).stderr
         output_of(worker, "docker stop --time=0 brief")
