@@ -60,27 +60,25 @@ def _staying(context: Context) -> Iterator[None]:
 def _stop_all(context: Context, periods: Mapping[str, int | None], timeout: float) -> Done:
     """Stop each container of a task with its grace period, and return {"stopped": whether all have ended in time}.
 
-    The period is the task's, else the service's, else UNKNOWN_GRACE. A period of None means the engine's default. A
-    container that has already got its stop signal is left alone until its period has passed.
+    A task without a known period gets UNKNOWN_GRACE.
     """
     deadline = context.clock.now() + timeout
-    signalled_at = _read_signals(context)
-    stops = _Stops(context.engine, timeout)
+    stops = _Stops(context, timeout)
     while True:
-        running = context.engine.labelled("containers/json", TASK_LABEL)
+        running = _list_periods(context, periods, UNKNOWN_GRACE)
         if not running or context.clock.now() >= deadline:
             return {"stopped": not running}
-        if stops.error:
-            raise stops.error
-        for container in running:
-            labels = container["Labels"]
-            service_period = periods.get(labels.get(_SERVICE_ID), UNKNOWN_GRACE)
-            period = periods.get(labels[TASK_LABEL], service_period)
-            grace = UNKNOWN_GRACE if period is None else period
-            # It may be stopping already, and many programs exit without saving at a second signal.
-            if context.clock.wall() >= signalled_at.get(container["Id"], 0) + grace:
-                stops.begin(container["Id"], period)
+        stops.begin(running)
         context.clock.sleep(_POLL_INTERVAL)
+
+
+def _list_periods(context: Context, periods: Mapping[str, int | None], unknown: int | None) -> dict[str, int | None]:
+    """Return the period of each running container: its task's, else its service's. None means the engine's default."""
+    found = {}
+    for container in context.engine.labelled("containers/json", TASK_LABEL):
+        labels = container["Labels"]
+        found[container["Id"]] = periods.get(labels[TASK_LABEL], periods.get(labels.get(_SERVICE_ID), unknown))
+    return found
 
 
 def stop_slow_tasks(context: Context, periods: Mapping[str, int | None], meanwhile: Callable[[], None]) -> None:
@@ -92,30 +90,20 @@ def stop_slow_tasks(context: Context, periods: Mapping[str, int | None], meanwhi
     awaited = _list_slow(context, periods)
     if not awaited:
         return
-    signalled_at = _read_signals(context)
     timeout = max(awaited.values()) + _ENGINE_GRACE
-    stops = _Stops(context.engine, timeout)
+    stops = _Stops(context, timeout)
     for _ in polls(context.clock, timeout, _POLL_INTERVAL):
         running = _list_slow(context, periods)
         if running.keys().isdisjoint(awaited):
             return
-        if stops.error:
-            raise stops.error
-        for container, period in running.items():
-            if context.clock.wall() >= signalled_at.get(container, 0) + period:
-                stops.begin(container, period)
+        stops.begin(running)
         meanwhile()
 
 
 def _list_slow(context: Context, periods: Mapping[str, int | None]) -> dict[str, int]:
     """Return the grace periods above the engine's, by the ID of a running container."""
-    slow = {}
-    for container in context.engine.labelled("containers/json", TASK_LABEL) if periods else ():
-        labels = container["Labels"]
-        period = periods.get(labels[TASK_LABEL], periods.get(labels.get(_SERVICE_ID))) or 0
-        if period > _ENGINE_GRACE:
-            slow[container["Id"]] = min(period, MAX_RESTART_GRACE)
-    return slow
+    found = _list_periods(context, periods, None) if periods else {}
+    return {key: min(period, MAX_RESTART_GRACE) for key, period in found.items() if period and period > _ENGINE_GRACE}
 
 
 class StopBeforeLeaving:
@@ -190,26 +178,36 @@ def _may_stop(engine: Engine, container: str, number: str) -> bool:
 
 
 class _Stops:
-    """Stops containers, each with one request in its own thread. `error` is the last error of these.
+    """Stops containers, each with one request in its own thread.
 
     A request stays open, since some versions of Docker 23 and 24 kill the container if the client leaves.
     """
 
-    def __init__(self, engine: Engine, timeout: float) -> None:
-        self._engine = copy.copy(engine)
+    def __init__(self, context: Context, timeout: float) -> None:
+        self._clock = context.clock
+        self._signalled_at = _read_signals(context)
+        self._engine = copy.copy(context.engine)
         self._engine.deadline += timeout
         self._begun: set[str] = set()
-        self.error: EngineError | None = None
+        self._error: EngineError | None = None
 
-    def begin(self, container: str, period: int | None) -> None:
-        """Begin to stop the container with this grace period, unless that was done before."""
-        if container not in self._begun:
-            self._begun.add(container)
-            threading.Thread(target=self._send, args=(container, period), daemon=True).start()
+    def begin(self, periods: Mapping[str, int | None]) -> None:
+        """Begin to stop each container once, with its grace period. Raises the error of an earlier request.
+
+        One that has already got its stop signal is left alone until its period has passed, because many programs exit
+        without saving at a second signal.
+        """
+        if self._error:
+            raise self._error
+        for container, period in periods.items():
+            grace = UNKNOWN_GRACE if period is None else period
+            if container not in self._begun and self._clock.wall() >= self._signalled_at.get(container, 0) + grace:
+                self._begun.add(container)
+                threading.Thread(target=self._send, args=(container, period), daemon=True).start()
 
     def _send(self, container: str, period: int | None) -> None:
         try:
             self._engine.request("POST", f"/containers/{container}/stop", t=period)
         except EngineError as error:
             if error.kind != "not_found":
-                self.error = error
+                self._error = error
