@@ -85,7 +85,7 @@ def test_the_gateways_on_aws_are_named(fail_up, file):
     clock = FakeClock()
     with install(Cloud(now=clock.now, sleep=clock.sleep)):
         session = Session(spec, AwsProvider(spec, lambda _: None, Aws(spec.settings.region), clock.sleep), clock)
-        notes = [fail_up(session, stage).stderr.splitlines()[-1] for stage in ("finish_replacement", "apply_plan")]
+        notes = [fail_up(session, stage).stderr.splitlines()[-1] for stage in ("wait_for_homes", "apply_plan")]
 
     assert notes[0] == notes[1]  # the second attempt has created nothing itself
     assert f"{EXISTS}: machine (5), " in notes[0]

@@ -163,20 +163,20 @@ def test_it_is_switched_on_and_off_without_changing_a_machine(region: Region) ->
     balanced = site(public=True)
     region.up(site(None, public=True))
     assert set(region.notes(direct)) == {"ports_opened"}
-    assert region.up(direct) == {"update security-group/prod-pool-edge", "update launch-template/prod-pool-edge"}
+    assert region.up(direct) == {"update security-group/prod-pool-edge", "update control/prod"}
     assert len(set(region.open(direct).dns_targets())) == 2
     assert not [one for one in region.cloud.calls if one.service == "elbv2"]
 
     assert set(region.notes(balanced)) == {"cost"}
-    assert region.up(balanced) == {f"update {GROUP}", *(f"create {one}" for one in PARTS)}
+    assert region.up(balanced) == {"update control/prod", f"update {GROUP}", *(f"create {one}" for one in PARTS)}
     assert region.serves(balanced)
     assert not list(region.open(balanced).outdated())
     assert set(region.notes(direct)) == {"address_released"}
-    assert region.up(direct) == {f"update {GROUP}", *(f"delete {one}" for one in PARTS)}
+    assert region.up(direct) == {"update control/prod", f"update {GROUP}", *(f"delete {one}" for one in PARTS)}
     assert (region.balancers(), region.targets()) == ([], {})
     assert region.up(site(None, public=True)) == {
         "update security-group/prod-pool-edge",
-        "update launch-template/prod-pool-edge",
+        "update control/prod",
     }
 
 
