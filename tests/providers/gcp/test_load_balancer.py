@@ -89,11 +89,16 @@ def test_it_is_switched_on_moved_and_switched_off_without_changing_a_machine(pro
     balanced = site("on", public=True)
     project.up(site("on", None, public=True))
     opened = {f"create firewall-rule/on-pool-edge-{one}" for one in ("80-tcp", "443-tcp", "443-udp")}
-    assert set(project.up(direct)) == {*opened, "update instance-template/on-pool-edge entry: False -> True"}
+    marked = "update control/on"  # the leader does not repair an entry pool without a load balancer
+
+    def apply(cluster: Cluster) -> set[str]:
+        return {line.partition(" pools: ")[0] for line in project.up(cluster)}
+
+    assert apply(direct) == {*opened, marked}
     assert len(set(project.open(direct).dns_targets())) == 2
 
     added = "update instance-group/on-pool-edge backends: () -> ('on-https',)"
-    assert set(project.up(balanced)) == {added, *changes("create", "on")}
+    assert apply(balanced) == {marked, added, *changes("create", "on")}
     assert not list(project.open(balanced).outdated())
     address = project.open(balanced).dns_targets()
     project.up(moved := site("on", Https("next", load_balancer=True), public=True))
