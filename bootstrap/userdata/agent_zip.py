@@ -49,12 +49,11 @@ def agent_zipapp() -> bytes:
     packed = {name: _shorten(name, text) for name, text in sources.items()}
     entries = {"__main__.py": main, "bootstrap/__init__.py": _STUB, **packed}
     target = io.BytesIO()
-    with zipfile.ZipFile(target, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as archive:
+    with zipfile.ZipFile(target, "w") as archive:
         for name, text in sorted(entries.items()):
             entry = zipfile.ZipInfo(name, _EPOCH)
-            entry.compress_type = zipfile.ZIP_DEFLATED
             entry.external_attr = 0o644 << 16
-            archive.writestr(entry, text)
+            archive.writestr(entry, text, zipfile.ZIP_DEFLATED, compresslevel=9)
     return target.getvalue()
 
 
