@@ -42,7 +42,7 @@ FOREIGN_OPTIONS = {
     "--appendonly", "--save",  # Redis
     "--diff",  # Ansible
     "--begin", "--force", "--swap",  # the agent's own verbs; Docker and pipx also have --force
-    "--live-restore", "--log-driver", "--log-opt", "--privileged", "--resolve-image", "--validate", "--volumes",  # Docker
+    "--live-restore", "--log-driver", "--log-opt", "--privileged", "--resolve-image", "--rm", "--validate", "--volumes",  # Docker
     "--own-log-limit",  # a benchmark
     "--region", "--repository-format", "--zone",  # gcloud
     "--reload",  # web servers
