@@ -79,11 +79,10 @@ long: $(DEV) ## run the other tests that need no root; `make e2e` includes them
 # processes end at about the same time.
 # pytest returns 2 if it is interrupted, and 5 if it finds no test. With ARGS, that is right for one of the last two runs.
 LONGEST = $(addprefix tests/,e2e/backups/test_tutorial.py e2e/clouds/test_swarm.py e2e/ssh/test_racks.py e2e/test_local_swarm.py \
-            e2e/test_roll.py repo/test_readme.py)
+            repo/test_readme.py)
 LAB     = $(LONGEST) $(filter-out $(LONGEST),$(sort $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)))
 PYTEST_OLDEST = $(OLDEST)/bin/python -m pytest --numprocesses 2 --dist loadfile tests/agent
-e2e: may-be-root packages-e2e compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the long tests, then the tutorial and the main features on real hosts
-	$(if $(ARGS),,$(PYTEST_OLDEST) -m 'not long and not lab and not slow')
+e2e: may-be-root packages-e2e compiled ## run the long tests, then the tutorial and the main features on real hosts
 	@$(PYTEST_LONG) $(ARGS); long=$$?; \
 	[ $$long = 2 ] || { $(PYTEST) --numprocesses 4 -m 'lab and not slow' --override-ini 'testpaths=$(LAB)' $(ARGS); lab=$$?; }; \
 	case $$long$$lab in 00 $(if $(ARGS),| 05 | 50)) ;; *) exit 1 ;; esac
@@ -100,7 +99,7 @@ case $$shared$$alone in 00 | 05 | 50) ;; *) exit 1 ;; esac
 endef
 
 nightly: packages-nightly compiled $(if $(ARGS),,$(OLDEST)/.installed) ## run the tests of faults, restores and upgrades, which takes hours; ARGS selects a folder
-	$(if $(ARGS),,$(PYTEST_OLDEST) -m 'long and not lab and not slow')
+	$(if $(ARGS),,$(PYTEST_OLDEST) -m 'not lab and not slow')
 	$(call run_slow_tests,slow and not prerelease)
 
 prerelease: packages-nightly compiled ## run the remaining variants and the longest tests, before a release

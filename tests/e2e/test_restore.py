@@ -18,7 +18,7 @@ from tests.e2e import overlay
 from tests.e2e.face import GUARDED, Face, by_role, eventually
 from tests.e2e.manual import type_emergency
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 NAME = "restored"
 LONG = 600  # seconds for two runs of the timer on a busy machine: the leader chooses a manager, which makes the backup
@@ -75,7 +75,6 @@ def lose(old: list[HostRecord]) -> None:
         list(threads.map(lambda one: switch_on(one, lambda _: None), new))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("face", ["swarm: {autolock: true}\n"], indirect=True)
 def test_a_backup_with_an_earlier_unlock_key_is_restored(face: Face) -> None:
     """The keys in the backup are encrypted with the unlock key of that time, which the store still has."""
@@ -84,7 +83,6 @@ def test_a_backup_with_an_earlier_unlock_key_is_restored(face: Face) -> None:
     assert face.output(face.leader(), *look) == "true\n"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("face", ["backup: {every: 15m, keep: 2}\n"], indirect=True)
 def test_a_backup_is_made_when_it_is_due(face: Face) -> None:
     """The managers' timer starts it. Here, a minute is enough instead of 15."""

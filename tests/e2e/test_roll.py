@@ -15,7 +15,7 @@ from tests.e2e import overlay
 from tests.e2e.face import Face, by_role, eventually
 from tests.e2e.machine import Watcher
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
 NAME = "rolling"
 PORT = 8080

@@ -11,7 +11,7 @@ from tests.e2e import moves, overlay
 from tests.e2e.face import eventually
 from tests.e2e.https import rig
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timeout(900)]
 
 CLUSTER = "spreading"
 MACHINES = """\
@@ -129,7 +129,6 @@ def test_a_drain_keeps_the_other_tasks_and_the_previous_version(cluster):
     cluster.face.up()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("step", ["move.begin", "move.begun", "move.stepped", "move.end", "move.ended"])
 def test_the_leader_is_killed_while_it_spreads(cluster, step):
     cluster.face.json("scale", "app=1")
@@ -149,7 +148,6 @@ def test_the_leader_is_killed_while_it_spreads(cluster, step):
     assert (cluster.specs(), cluster.face.plan()["changes"]) == (specs, [])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("step", ["move.paused", "move.begin", "move.begun", "move.emptied"])
 def test_a_drain_is_killed(cluster, step):
     cluster.grow()
@@ -166,7 +164,6 @@ def test_a_drain_is_killed(cluster, step):
     assert not any(node["hold"] for node in cluster.face.healthy()["nodes"])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [4, 5])
 def test_a_number_that_a_person_sets_during_a_move_stays(cluster, number):
     cluster.face.json("scale", "app=1")
