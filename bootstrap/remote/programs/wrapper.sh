@@ -4,7 +4,7 @@
 # 3. Print OUTPUT_START. If there are no arguments, read them from stdin.
 # 4. Start the command in the background, and a watcher that waits on descriptor 3 for stdin to close. The watcher then
 #    kills `timeout` and also its process group, because a signal right after the fork can end `timeout` alone.
-# 5. Wait for the command, and stop the watcher.
+# 5. Wait for the command, and stop the watcher. Once that has begun to kill, it ignores this signal.
 
 unset TMOUT
 export PATH="$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -31,6 +31,7 @@ printf %s "$input" | timeout -k 5 "$limit" "$@" 3<&- &
 job=$!
 {
   read -r _ <&3
+  trap "" TERM
   kill "$job"
   kill -s TERM -- "-$job"
 } >/dev/null 2>&1 &
