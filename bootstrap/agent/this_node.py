@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from bootstrap.shared.protocol.control import Control
 from bootstrap.shared.protocol.documents import parse_object
 
-from .base.files import read_file, replace_file
+from .base.files import read_file, read_mtime, replace_file
 from .context import Context, save_docker_root
 from .engine.api import classify
 
@@ -217,6 +217,11 @@ def has_joined_other(context: Context) -> bool:
 def _read_root(context: Context) -> str:
     """Return the root CAs that this node trusts, in PEM; "" outside of a swarm."""
     return read_file(os.path.join(context.swarm_dir, "certificates", "swarm-root-ca.crt"))
+
+
+def read_engine_start(context: Context) -> float:
+    """Return when the engine was started, in seconds since 1970; 0 if it is unknown."""
+    return read_mtime(context.paths.at("/run/docker.pid"))
 
 
 def read_task_stamp(context: Context) -> int:

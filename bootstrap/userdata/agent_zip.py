@@ -18,8 +18,8 @@ _ROOT = Path(__file__).resolve().parents[2]
 _PACKED = ("bootstrap/agent", "bootstrap/shared")
 _SOURCE_SUFFIXES = (".py", ".sh", ".sed")
 _PROVIDERS = _ROOT / "bootstrap/agent/providers"
-# A docstring, but only if more code follows. The pattern begins with fixed text, which is much faster than a look behind.
-_DOCSTRING = re.compile(r':\n( *)"""[^"\\]*(?:(?:\\.|"(?!""))[^"\\]*)*"""\n(?=\n*\1\S)')
+# A docstring; `more` matches if its block has code too. The pattern begins with fixed text, which is much faster than a look behind.
+_DOCSTRING = re.compile(r':\n( *)"""[^"\\]*(?:(?:\\.|"(?!""))[^"\\]*)*"""\n(?P<more>(?=\n*\1\S))?')
 # A comment after code only matches if it or the code has no quotes, since the `#` could otherwise be in a string.
 _COMMENT = re.compile(r"^ *# .*$|^(?P<code>[^'\"]*?)  # .*$|  # [^'\"\n]*$")
 _WEB = "web.py"  # the part of the fetching program that all clouds share
@@ -118,7 +118,8 @@ def _without_comments(text: str) -> str:
 
     def keep_line_breaks(docstring: re.Match[str]) -> str:
         count = docstring[0].count("\n")
-        return ":" + "\n" * count
+        body = "" if docstring["more"] is not None else f"{docstring[1]}pass"
+        return f":\n{body}" + "\n" * (count - 1)
 
     start = ":\n"  # in front of the module's docstring, as in front of all others
     code = _DOCSTRING.sub(keep_line_breaks, start + text).removeprefix(start)

@@ -236,12 +236,10 @@ def without_docstrings(source: str) -> str:
     """The parsed source with its line numbers."""
     tree = ast.parse(source)
     for node in ast.walk(tree):
-        if (
-            isinstance(node, ast.Module | ast.FunctionDef | ast.ClassDef)
-            and ast.get_docstring(node)
-            and len(node.body) > 1
-        ):
-            del node.body[0]
+        if isinstance(node, ast.Module | ast.FunctionDef | ast.ClassDef) and node.body:
+            node.end_lineno = node.end_col_offset = None  # it may end with a docstring
+            if ast.get_docstring(node) or isinstance(node.body[0], ast.Pass):
+                del node.body[0]
     return ast.dump(tree, include_attributes=True)
 
 

@@ -1,11 +1,14 @@
 """What happens to the containers that are still on a node when its engine restarts."""
 
 import json
+import re
 
 import pytest
 
+from bootstrap.agent.base import checkpoint
+from bootstrap.shared.protocol.names import AGENT_PROGRAM
 from tests.compatibility.test_upgrade_anonymous import IMAGE
-from tests.e2e.face import Face
+from tests.e2e.face import Face, eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 
@@ -60,6 +63,38 @@ def test_new_settings_and_a_backup_of_the_swarm_lose_no_data_and_no_container(tm
             face.run(verb, str(face.file), "--yes")
             assert read_log(role) == ["stop", "saved"]
             assert "legacy" in face.ssh(NODES[role], "docker", "ps", "--format={{.Names}}").split()
+        face.healthy()
+    finally:
+        face.run("down", str(face.file), "--yes", "--purge", code=None)
+
+
+def test_neither_a_hanging_engine_nor_an_interruption_loses_a_container(tmp_path):
+    face = Face(tmp_path / "cluster.yml")
+    inventory = INVENTORY.replace("stacks: {shop: compose.yml}\n", "")
+    (tmp_path / "image.sh").write_text(IMAGE)
+    face.file.write_text(inventory % 4)
+
+    def run(script, code=0):
+        return face.ssh(NODES["worker"], "sh", "-c", script, code=code)
+
+    try:
+        face.up()
+        face.ssh(NODES["worker"], *RUN, "--name=legacy", *SLEEP)
+        face.ssh(NODES["worker"], *RUN, "--name=brief", "--rm", *SLEEP)
+        run("docker exec brief sh -c 'echo kept >/result'; kill -STOP $(cat /run/docker.pid)")
+
+        check = f"python3 -IS {AGENT_PROGRAM} containers check 2>&1"  # the first step of `roll` on this host
+        (pid,) = re.findall(r"`kill -9 (\d+)`", run(check, code=None))
+        assert run(f"cat /proc/{pid}/root/result; kill -9 {pid}").strip() == "kept"
+        eventually("the check passes", lambda: "--rm" not in run(check, code=None))
+        run(f"kill -CONT $(cat /run/docker.pid); echo configure.restarted=kill >{checkpoint.FILE}")
+        face.healthy()
+
+        face.file.write_text(inventory % 5)
+        assert face.json("up", "--yes", code=None)["error"]
+        assert run("docker ps --quiet") == ""
+        eventually("legacy runs", lambda: run("docker ps --format={{.Names}}").split() == ["legacy"], 120)
+        face.up()
         face.healthy()
     finally:
         face.run("down", str(face.file), "--yes", "--purge", code=None)

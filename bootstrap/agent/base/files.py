@@ -64,6 +64,14 @@ def read_json(path: str) -> dict[str, Any]:
     return parse_object(read_file(path)) or {}
 
 
+def read_mtime(path: str) -> float:
+    """Return when a file was last written, in seconds since 1970; 0 if it is missing."""
+    try:
+        return os.stat(path).st_mtime
+    except OSError:
+        return 0.0
+
+
 def canonical(value: Any) -> str:
     """Return a JSON text that is the same for equal values."""
     return json.dumps(value, sort_keys=True, separators=(",", ":"))

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from bootstrap.agent import this_node
 from bootstrap.agent.base.errors import RETRYABLE, Attempts, note_bug
 from bootstrap.agent.context import Context
-from bootstrap.agent.member import authorized_keys, late_address
+from bootstrap.agent.member import authorized_keys, late_address, other_containers
 from bootstrap.agent.member.arrival import Arrival
 from bootstrap.agent.member.membership import Membership, Observation, Turn
 from bootstrap.agent.member.post_join import PostJoin
@@ -109,6 +109,7 @@ class Reconciler:
             return _TICK_INTERVAL / 3
         self._attempts.run(partial(self._arrive, turn.observed))
         self._attempts.run(self._context.metadata.protect)  # keeps containers from using the machine's permissions
+        self._attempts.run(partial(other_containers.start_abandoned, self._context))
         try:
             return min(self._maintain(turn.observed), _HOOK_INTERVAL if self._awaits_hooks else _TICK_INTERVAL)
         except RETRYABLE as error:

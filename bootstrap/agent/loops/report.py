@@ -33,7 +33,7 @@ from bootstrap.agent.reports.tasks import TaskWatch
 from bootstrap.agent.reports.tls import Credentials
 from bootstrap.agent.reports.unmanaged import UnmanagedWatch
 from bootstrap.agent.reports.usage import Meter
-from bootstrap.agent.this_node import Local
+from bootstrap.agent.this_node import Local, read_engine_start
 from bootstrap.shared.protocol.machine import MAX_REPORT_BYTES, REPORT_INTERVAL, DiskPart, MachineReport
 from bootstrap.shared.protocol.text import format_stamp
 
@@ -149,6 +149,7 @@ class Reporter:
         context = self._context
         usage = self._meter.read()
         failure = failures.read_failure(context)
+        engine_start = read_engine_start(context)
         network_faults = {*self._network.faults, *self._ingress.faults, *port_filter.find_faults(context)}
         return {
             "usage": usage,
@@ -165,7 +166,7 @@ class Reporter:
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
             "due_hook": post_join.find_due(context, self._node),
             "booted": _find_boot(context),
-            "engine_started": _find_engine_start(context),
+            "engine_started": format_stamp(engine_start) if engine_start else "",
             "tasks": self._tasks.running,
             "endings": self._tasks.endings,
             "containers": self._tasks.containers,
@@ -192,14 +193,6 @@ def _find_boot(context: Context) -> str:
     except (ValueError, IndexError):
         return ""
     return format_stamp(context.clock.wall() - uptime + ticks / os.sysconf("SC_CLK_TCK"))
-
-
-def _find_engine_start(context: Context) -> str:
-    """Return the time stamp of the engine's start, or "" if it is unknown."""
-    try:
-        return format_stamp(os.stat(context.paths.at("/run/docker.pid")).st_mtime)
-    except OSError:
-        return ""
 
 
 def encode(report: MachineReport) -> bytes:

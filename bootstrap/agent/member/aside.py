@@ -13,7 +13,7 @@ from typing import Any, Callable
 
 from bootstrap.agent import this_node
 from bootstrap.agent.base.errors import AgentError, log
-from bootstrap.agent.base.files import read_json
+from bootstrap.agent.base.files import read_json, read_mtime
 from bootstrap.agent.context import Context, membership_lock
 from bootstrap.agent.store.swarm import SwarmStore
 from bootstrap.shared.protocol.control import Control
@@ -46,7 +46,7 @@ def last_write(folder: str) -> str:
     The time is from this machine's clock, which may differ from those of other managers.
     """
     files = glob.glob(os.path.join(glob.escape(folder), "raft", "wal*", "*.wal"))
-    last = max(map(_time_of, files), default=0.0)
+    last = max(map(read_mtime, files), default=0.0)
     return format_stamp(last) if last else ""
 
 
@@ -107,12 +107,4 @@ def _folders(context: Context) -> list[str]:
     A directory's modification time shows that, because writing its note is its last change.
     """
     folders = glob.glob(f"{glob.escape(context.swarm_dir)}.fenced-*")
-    return sorted(folders, key=_time_of, reverse=True)
-
-
-def _time_of(path: str) -> float:
-    """Return when a file was written or a directory changed; 0 if it was deleted meanwhile."""
-    try:
-        return os.path.getmtime(path)
-    except OSError:
-        return 0.0
+    return sorted(folders, key=read_mtime, reverse=True)

@@ -10,7 +10,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any, NamedTuple
 
-from bootstrap.agent.base.files import read_file
+from bootstrap.agent.base.files import read_file, read_mtime
 from bootstrap.agent.context import Context
 from bootstrap.shared.protocol import homes
 from bootstrap.shared.protocol.homes import Copy
@@ -109,10 +109,7 @@ def read_creation(folder: str) -> float:
 
     The folder above the files does not change after its creation. The `CreatedAt` of older engines changes with the files.
     """
-    try:
-        return os.stat(os.path.dirname(folder)).st_mtime
-    except OSError:
-        return 0.0
+    return read_mtime(os.path.dirname(folder))
 
 
 def will_save(container: dict[str, Any], path: str) -> bool:

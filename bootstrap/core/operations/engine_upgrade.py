@@ -65,10 +65,9 @@ class EngineUpgrade(OnlyUpdated):
                 self._activate()
                 self.postponed.add(self.id)
                 return
-            # Each further attempt suspends the node again, since another manager may have failed meanwhile.
             arguments = ["reboot"] if self.reboot else []
             self._call_host(verbs.NOTE_CONTAINERS)
-            self.host.install(self.session.clock, *arguments, before_retry=self._suspend)
+            self.host.install(self.session.clock, *arguments, before_retry=self._prepare_again)
             reach("upgrade.installed")
             if self.reboot:
                 self._restart_host()
@@ -96,6 +95,11 @@ class EngineUpgrade(OnlyUpdated):
             LastTasks(node, self.session.ask(), timeout, self.session.say).end(answer, began, repairs=True)
             self._drain(timeout)  # another manager may have failed meanwhile
 
+    def _prepare_again(self) -> None:
+        """Prepare a further restart. Another manager may have failed meanwhile, or the agent has started containers."""
+        self._suspend()
+        self._call_host(verbs.NOTE_CONTAINERS)
+
     def _drain(self, timeout: float) -> Emptied:
         """Let a manager drain and label the node, and return its answer."""
         view = self.session.ask()
@@ -113,7 +117,7 @@ class EngineUpgrade(OnlyUpdated):
     def _restart_host(self) -> None:
         """Reboot the host, and wait until it has a new boot ID."""
         old_boot_id = self.host.boot_id()
-        self._suspend()  # another manager may have failed meanwhile
+        self._prepare_again()
         try:
             result = self.host.connect().run(["systemctl", "reboot"])
         except BootstrapError:  # the connection ended before the answer arrived
