@@ -83,7 +83,7 @@ def test_neither_a_hanging_engine_nor_an_interruption_loses_a_container(tmp_path
         face.ssh(NODES["worker"], *RUN, "--name=brief", "--rm", *SLEEP)
         run("docker exec brief sh -c 'echo kept >/result'; kill -STOP $(cat /run/docker.pid)")
 
-        check = f"python3 -IS {AGENT_PROGRAM} containers check 2>&1"  # the first step of `roll` on this host
+        check = f"python3 -IS {AGENT_PROGRAM} containers check --json"  # the first step of `roll` on this host
         (pid,) = re.findall(r"`kill -9 (\d+)`", run(check, code=None))
         assert run(f"cat /proc/{pid}/root/result; kill -9 {pid}").strip() == "kept"
         eventually("the check passes", lambda: "--rm" not in run(check, code=None))
