@@ -23,6 +23,10 @@ git add . && git commit --quiet -m Mistake
 bootstrap up shop.yml --yes
 git clone --quiet . ../clone
 """
+CORRECTION = """\
+echo 'SHOP_NAME="The corner shop"' >.env.production
+bootstrap up shop.yml --yes
+"""
 
 
 def test_one_command_undoes_a_bad_release_from_a_fresh_clone_without_a_failed_request(tmp_path):
@@ -61,6 +65,9 @@ def test_one_command_undoes_a_bad_release_from_a_fresh_clone_without_a_failed_re
         (release,) = Face(tmp_path / "clone/shop.yml", env=on_call).status()["releases"]
         good = typed(f"git -C {tmp_path}/clone rev-parse HEAD~", user).strip()
         assert (release["commit"], release["state"]) == (good, "restored")
-        typed(f"cd {tmp_path}/shop\ngit revert --no-edit HEAD\nbootstrap up shop.yml --yes", author)
+        refusal = typed(f"cd {tmp_path}/shop\ngit revert --no-edit HEAD\n! bootstrap up shop.yml --yes", author)
+        assert "has withdrawn: environment SHOP_NAME of shop_web" in refusal
+        typed(f"cd {tmp_path}/shop\n{CORRECTION}", author)
+        assert typed(visit, user) == "The corner shop has tea\n"
     finally:
         hosts.down()
