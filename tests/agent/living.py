@@ -26,8 +26,9 @@ from tests.agent.process import Process
 
 ROUND = 1.5  # seconds between two ticks of the same agent
 INFINITY = float("inf")
-# Called before each call to an engine. The function that it returns is called afterwards.
-Witness = Callable[[Process, str, str, Any], "Callable[[], None] | None"]
+# Called before each call to an engine, with its method, path, body and query. The function that it returns is called
+# afterwards.
+Witness = Callable[[Process, str, str, Any, Any], "Callable[[], None] | None"]
 
 
 def _nothing(*_: Any) -> None:
@@ -159,7 +160,7 @@ class LivingHost(Host):
         reply = self.replies.popleft() if method != "GET" and self.replies else "ok"
         if reply == "lost":
             raise EngineError("no answer from the engine", kind="down")
-        judged = self.cluster.witness(process, method, path, body)
+        judged = self.cluster.witness(process, method, path, body, query)
         answer = self.engine.request(method, path, body, **query)
         if judged:
             judged()

@@ -36,9 +36,9 @@ class Guard(Machine):
         self.judge = RemovalJudge(self.cluster)
         self.cluster.witness = self.witness
 
-    def witness(self, process: Process, method: str, path: str, body: Any) -> Callable[[], None] | None:
+    def witness(self, process: Process, method: str, path: str, body: Any, query: Any) -> Callable[[], None] | None:
         """See living.Witness."""
-        return self.judge.witness(process, method, path, body)
+        return self.judge.witness(process, method, path, body, query)
 
     def ends_well(self) -> None:
         """Removed machines are terminated, as the command line does; all others are members."""
@@ -169,11 +169,11 @@ class Departure(Guard):
         is_last = [one for one in managers if one.engine.node_id in raft] == [host]
         return is_last or super().would_end_the_quorum(host)
 
-    def witness(self, process: Process, method: str, path: str, body: Any) -> Callable[[], None] | None:
+    def witness(self, process: Process, method: str, path: str, body: Any, query: Any) -> Callable[[], None] | None:
         if method == "POST" and path.startswith("/nodes") and self._promotes_next:
             promote(self.cluster, self._promotes_next)
             self._promotes_next = None
-        return super().witness(process, method, path, body)
+        return super().witness(process, method, path, body, query)
 
     @rule(number=HOST, leads=st.booleans(), taken=st.booleans())
     def promote(self, number: int, leads: bool, taken: bool) -> None:

@@ -40,7 +40,7 @@ class RemovalJudge:
         self._words: dict[str, tuple[int, float]] = {}  # instance -> the number of its last report, and its time
         self.demoted: dict[str, Process] = {}  # managers that are being demoted, and by which process
 
-    def witness(self, process: Process, method: str, path: str, body: Any) -> Callable[[], None] | None:
+    def witness(self, process: Process, method: str, path: str, body: Any, query: Any) -> Callable[[], None] | None:
         """See living.Witness."""
         swarm = process.host.engine.home
         self._last_calls[process] = (method, path)
@@ -55,6 +55,8 @@ class RemovalJudge:
         elif method == "POST":
             node_id = path.split("/")[2]
             if body["Role"] == "worker" and node_id in set(swarm.raft) - swarm.demoting:
+                if int(query["version"]) != swarm.nodes[node_id]["Version"]["Index"]:
+                    return None  # swarm refuses it, such as a label for a worker that was promoted meanwhile
                 if process.host.context.role == "worker":
                     return self._resigns(process, node_id)
                 return self._demotes(process, swarm, node_id)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.agent import machines, mutants
 from tests.agent.machine import Machine
-from tests.agent.scenarios import CAUGHT
+from tests.agent.scenarios import CAUGHT, Scenario
 from tests.chaos import results
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.usefixtures("only_tasks")]
@@ -54,6 +54,10 @@ def test_every_mutant_is_caught_by_random_steps(mutant: str, monkeypatch: pytest
     with pytest.raises(AssertionError) as caught:
         machines.run(name, EXAMPLES[name], 1, shrink=False)
     assert re.search(CAUGHT[mutant].reason, str(caught.value)), caught.value
+
+
+def test_a_label_that_is_overtaken_by_a_promotion_demotes_nobody() -> None:
+    Scenario("departure", "", ("formed", 3, 1), ("overtaken", 0, 3, 0), ("shrink", 0, True)).play()
 
 
 FEW = pytest.mark.parametrize("examples", [5, pytest.param(100, marks=pytest.mark.slow)])

@@ -50,7 +50,7 @@ class Scene:
     def id_of(self, instance: str) -> str:
         return self.cluster.hosts[instance].engine.node_id
 
-    def _witness(self, process: Process, method: str, path: str, body: Any) -> Callable[[], None] | None:
+    def _witness(self, process: Process, method: str, path: str, body: Any, _: Any) -> Callable[[], None] | None:
         if method != "POST" or body.get("Role") != "worker" or path.split("/")[2] in self.swarm.demoting:
             return None
         return lambda: self._demoted(process, path.split("/")[2])
