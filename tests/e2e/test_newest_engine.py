@@ -157,8 +157,12 @@ def deploy_stack(face, folder):
     (folder / "password").write_text(images.LOGIN[1])
     (folder / "app.yml").write_text(STACK)
     face.file.write_text(WITH_STACK)
-    face.up("--no-wait")
-    eventually("the hint", lambda: any("`registries`" in problem["fix"] for problem in face.status()["problems"]))
+    assert face.json("up", "--yes", code=1)["error"]["code"] == "no_such_image"
+    manager = face.leader()
+    options = ("--detach", "--no-resolve-image", "--endpoint-mode=dnsrr", "--constraint=node.role==worker")
+    face.ssh(manager, "docker", "service", "create", "--name=refused", *options, PULLED)
+    eventually("the hint", lambda: "`registries`" in face.run("status", str(face.file), "--services").stdout)
+    face.ssh(manager, "docker", "service", "rm", "refused")
 
     face.file.write_text(WITH_LOGIN)
     assert face.up()["healthy"]
