@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.timeout(1200), pytest.mark.usefixtures("only_tasks")]
 
 EXAMPLES = {"election": 1000, "split": 400, "rotation": 1000, "guard": 1000, "departure": 500}
 SHARE = 200  # of them each change runs one in so many
-PARTS = dict.fromkeys(machines.MACHINES, 1) | {"guard": 4}  # as one test, it times out beside others
+PARTS = dict.fromkeys(machines.MACHINES, 1) | {"guard": 4, "departure": 4}  # else they time out beside others
 EACH_MUTANT = pytest.mark.parametrize("mutant", CAUGHT)
 
 
