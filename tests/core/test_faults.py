@@ -4,6 +4,7 @@ import pytest
 
 from bootstrap.model.cluster import Size
 from bootstrap.shared.health.faults import SETUP_CODES
+from bootstrap.shared.protocol.names import HOLD_FOR_UPGRADE, LABEL_HOLD
 from tests.core.formed import change, formed
 from tests.fakes.machine_report import GIB, machine_state
 
@@ -31,6 +32,17 @@ def test_containers_that_are_cut_off_are_a_problem(cluster):
     status = session.survey().document
     assert [entry["node"] for entry in status["problems"] if entry["code"] == "network_blocked"] == [worker]
     assert not status["healthy"]
+
+
+def test_a_container_that_a_restart_has_left_stopped_blocks_a_wait_unless_an_upgrade_is_under_way(cluster):
+    session, world, worker = cluster
+    world.reports[worker] = machine_state(stopped=["legacy", "a; b"])
+    (problem,) = session.status()["problems"]
+    assert (problem["code"], problem["node"], problem["needs_action"]) == ("containers_stopped", worker, True)
+    assert f"{worker} -- docker start -- legacy 'a; b'`" in problem["fix"]
+
+    world.nodes[worker]["labels"][LABEL_HOLD] = HOLD_FOR_UPGRADE
+    assert "containers_stopped" not in {problem["code"] for problem in session.status()["problems"]}
 
 
 def test_a_node_has_its_usage_only_if_it_reports(cluster):

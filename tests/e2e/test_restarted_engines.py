@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 
 import pytest
 
@@ -80,6 +81,9 @@ def test_neither_a_hanging_engine_nor_an_interruption_loses_a_container(tmp_path
     try:
         face.up()
         face.ssh(NODES["worker"], *RUN, "--name=legacy", *SLEEP)
+        run("touch /root/settings")
+        face.ssh(NODES["worker"], *RUN, "--name=faulty", "--mount=type=bind,src=/root/settings,dst=/settings", *SLEEP)
+        run("mv /root/settings /root/mislaid")
         face.ssh(NODES["worker"], *RUN, "--name=brief", "--rm", *SLEEP)
         run("docker exec brief sh -c 'echo kept >/result'; kill -STOP $(cat /run/docker.pid)")
 
@@ -94,6 +98,17 @@ def test_neither_a_hanging_engine_nor_an_interruption_loses_a_container(tmp_path
         assert face.json("up", "--yes", code=None)["error"]
         assert run("docker ps --quiet") == ""
         eventually("legacy runs", lambda: run("docker ps --format={{.Names}}").split() == ["legacy"], 120)
+
+        def find_stopped():
+            problems = face.json("status", code=None)["problems"]
+            return [problem for problem in problems if problem["message"].endswith("restarted: faulty")]
+
+        eventually("faulty is reported", find_stopped)
+        face.file.write_text(inventory % 5 + "timeouts: {healthy: 30s}\n")
+        assert "restarted: faulty" in face.json("up", "--yes", code=None)["error"]["what"]
+        run("mv /root/mislaid /root/settings")
+        cure = find_stopped()[0]["fix"].split("`")[1]
+        face.run(*shlex.split(cure)[1:])
         face.up()
         face.healthy()
     finally:

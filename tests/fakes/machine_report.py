@@ -34,6 +34,7 @@ def machine_state(**changed):
         "hidden_routes": [],
         "failed_hook": "",
         "due_hook": "",
+        "stopped": [],
         **changed,
     }
 

@@ -18,7 +18,7 @@ from bootstrap.agent.engine.api import SOCKET, Engine
 from bootstrap.agent.identity import unit as identity
 from bootstrap.agent.logs import state as logs_state
 from bootstrap.agent.loop_runner import list_stalled
-from bootstrap.agent.member import data_disk, failures, post_join
+from bootstrap.agent.member import data_disk, failures, other_containers, post_join
 from bootstrap.agent.member.port_filter import host as port_filter
 from bootstrap.agent.member.port_filter import sharing
 from bootstrap.agent.member.prefetch import offers
@@ -162,6 +162,7 @@ class Reporter:
             "unnamed": self._tasks.unnamed,
             "volumes_left": self._tasks.volumes_left,
             "unmanaged": self._unmanaged.places,
+            "stopped": sorted(other_containers.list_stopped(context).values()),
             "hidden_routes": routes.find_hidden(context.paths),
             "failed_hook": failure.line.strip() if failure and failure.is_after_join else "",
             "due_hook": post_join.find_due(context, self._node),

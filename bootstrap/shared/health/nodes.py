@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bootstrap.shared.protocol.control import NO_CONTROL, timer
-from bootstrap.shared.protocol.names import LABEL_INSTANCE
+from bootstrap.shared.protocol.names import LABEL_INSTANCE, is_suspended
 from bootstrap.shared.protocol.outline import Role
 from bootstrap.shared.protocol.status import NodeStatus
 
@@ -167,3 +167,17 @@ def describe_unknown(facts: Facts, nodes: list[NodeStatus]) -> Problem:
     doctor = facts.command("doctor")
     passing = Passing(time_left(UPKEEP_TIME, *map(facts.node_age, nodes)), facts.wait_or(doctor))
     return Problem("node_not_ready", names[0] if alone else None, message, doctor, passing)
+
+
+def find_stopped_containers(facts: Facts) -> Iterator[Problem]:
+    """Yield a problem for each node on which a planned restart has left containers outside the swarm stopped.
+
+    An upgrade of the engine starts them at its end, so they are no problem while it has the node suspended.
+    """
+    suspended = {node["hostname"] for node in facts.nodes if is_suspended(node["labels"])}
+    for name, state in facts.reports_by_name.items():
+        if state["stopped"] and name not in suspended:
+            message = f"these containers have not run since its engine was restarted: {shorten_list(state['stopped'])}"
+            start = facts.command("ssh", name, "--", "docker", "start", "--", *state["stopped"])
+            fix = f"run `{start}`, and correct what it reports; remove those that you no longer need"
+            yield Problem("containers_stopped", name, message, fix, DURING_RUN)

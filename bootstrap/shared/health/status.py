@@ -324,4 +324,5 @@ CHECKS: tuple[Callable[[Facts], Iterator[Problem]], ...] = (
     addresses.find_full_ingress,
     homes.find_lost,
     homes.find_left,
+    nodes.find_stopped_containers,
 )

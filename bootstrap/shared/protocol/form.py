@@ -64,6 +64,7 @@ FORM = {
     "unnamed": _All(str),
     "volumes_left": _All(str),
     "unmanaged": (None, _UNMANAGED),
+    "stopped": [str],
     "hidden_routes": [{"bridge": str, "subnet": str, "route": str}],
     "failed_hook": str,
     "due_hook": str,

@@ -143,6 +143,7 @@ class MachineState(TypedDict):
     unnamed: list[str]  # the services that run here with an anonymous volume that is not temporary, even an empty one
     volumes_left: list[str]  # the written image volumes that no running task mounts
     unmanaged: dict[str, UnmanagedPlace] | None  # the first ones, by volume or path; None if they are unknown
+    stopped: list[str]  # the containers outside the swarm that have not run since a planned restart stopped them
     hidden_routes: list[HiddenRoute]
     failed_hook: str  # the line of protocol/boots.py for a post-join hook that has not passed yet, or empty
     due_hook: str  # the step of the first post-join hook that has not passed for this node, or empty

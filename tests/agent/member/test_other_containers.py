@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import time
 from types import SimpleNamespace
 
@@ -13,11 +14,13 @@ from bootstrap.agent.engine.api import EngineError
 from bootstrap.agent.member.other_containers import (
     check_containers,
     keeping_containers,
+    list_stopped,
     note_containers,
     start_abandoned,
     start_containers,
 )
 from bootstrap.shared.protocol.names import TASK_LABEL
+from bootstrap.shared.protocol.text import format_stamp
 
 
 class Engine:
@@ -29,18 +32,28 @@ class Engine:
         self.running = set()
         self.broken = set()
         self.is_hanging = False
-        self.later = 0  # seconds that the node's clock is ahead of the files' times
-        for name, pid in self.pids.items():
-            config = {"Labels": {TASK_LABEL: "1"} if name == "task" else None}
-            self._write(name, "config.v2.json", {"Name": f"/{name}", "State": {"Pid": pid}, "Config": config})
+        self.later = -10  # seconds that the node's clock is ahead of the files' times
+        for name in self.pids:
+            self._record(name, started="0001-01-01T00:00:00Z")
             self._write(name, "hostconfig.json", {"AutoRemove": name == "brief"})
         for name in running:
             self.start(name)
+        self.later = 0
 
     def _write(self, name, file, content):
         replace_file(self.paths.at(f"/var/lib/docker/containers/{name}/{file}"), json.dumps(content))
 
+    def _record(self, name, started):
+        config = {"Labels": {TASK_LABEL: "1"} if name == "task" else None}
+        state = {"Pid": self.pids[name], "StartedAt": started}
+        self._write(name, "config.v2.json", {"Name": f"/{name}", "State": state, "Config": config})
+
+    def remove(self, name):
+        del self.pids[name]
+        shutil.rmtree(self.paths.at(f"/var/lib/docker/containers/{name}"))
+
     def start(self, name):
+        self._record(name, started=format_stamp(self.wall()))
         self.running.add(name)
         replace_file(self.paths.at(f"/proc/{self.pids[name]}/cgroup"), f"0::/system.slice/docker-{name}.scope\n")
 
@@ -87,7 +100,7 @@ def test_only_the_containers_that_ran_are_started_and_only_once(tmp_path):
     node = node_with(tmp_path, "legacy", "deleted", "task")
     with keeping_containers(node):
         node.engine.restart()
-        del node.engine.pids["deleted"]
+        node.engine.remove("deleted")
     assert node.engine.running == {"legacy"}
 
     node.engine.restart()
@@ -124,6 +137,7 @@ def test_a_container_that_does_not_start_is_an_error_after_the_others_have_start
         node.engine.restart()
 
     assert node.engine.running == {"legacy"}
+    assert list_stopped(node) == {"faulty": "faulty"}
 
 
 def test_the_agent_starts_the_containers_of_an_interrupted_command_once_the_engine_has_settled(tmp_path):
@@ -148,6 +162,36 @@ def test_a_container_that_the_agent_cannot_start_is_left_to_the_next_command(tmp
     node.engine.broken.clear()
     start_containers(node)
     assert node.engine.running == {"attached", "legacy"}
+
+
+def test_a_stopped_container_is_reported_until_it_has_run_or_is_removed(tmp_path):
+    node = node_with(tmp_path, "legacy", "mended", "unwanted")
+    node.engine.broken = {"mended", "unwanted"}
+    note_containers(node)
+    assert list_stopped(node) == {}
+    node.engine.restart()
+    assert set(list_stopped(node)) == {"legacy", "mended", "unwanted"}
+
+    tick(node, after=61)
+    node.engine.restart(after=86400)
+    assert set(list_stopped(node)) == {"mended", "unwanted"}
+
+    node.engine.start("mended")
+    node.engine.stop("mended")
+    node.engine.remove("unwanted")
+    assert list_stopped(node) == {}
+    start_containers(node)
+    assert node.engine.running == set()
+
+
+def test_notes_for_a_reboot_that_never_comes_hide_no_stopped_container(tmp_path):
+    node = node_with(tmp_path, "legacy")
+    note_containers(node)
+    os.utime(f"{node.paths.state}/other-containers.json", (time.time() - 5, time.time() - 5))
+    node.engine.restart(after=-2)
+    note_containers(node)
+
+    assert list_stopped(node) == {"legacy": "legacy"}
 
 
 def test_a_restart_long_after_the_command_starts_nothing(tmp_path):

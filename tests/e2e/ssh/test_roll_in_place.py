@@ -56,6 +56,7 @@ ELECTION = 120.0  # seconds without a commit: the leader's engine stops once, an
 STEPS = ("upgrade.fetched", "upgrade.suspended", "upgrade.installed", "upgrade.ready")
 # Each run begins with the unfinished host and a worker, then continues with a manager. So these runs are killed at the
 # first worker, at each of the three managers, and at the last worker.
+RUN = "docker run --detach --name={} hello:roll perl -e 'sleep 9999'"
 KILLS = ("upgrade.fetched", "upgrade.suspended:2", "upgrade.installed:3", "upgrade.rebooted:3", "upgrade.ready:2")
 
 
@@ -182,8 +183,7 @@ def test_running_hosts_get_the_next_engine(tmp_path: Path, record_property: Call
     try:
         before = racks.form()
         worker = racks.bare.by_name["w1"]
-        run = "docker run --detach --name={} hello:roll perl -e 'sleep 9999'"
-        output_of(worker, f"{run.format('legacy')} && {run.format('brief --rm')}")
+        output_of(worker, f"{RUN.format('legacy')} && {RUN.format('brief --rm')}")
         assert "`--rm`: brief" in face.run("roll", str(face.file), "--in-place", "--yes", code=None).stderr
         output_of(worker, "docker stop --time=0 brief")
         killed = {"BOOTSTRAP_CHECKPOINT": f"{random.Random(SEED).choice(STEPS)}:2=kill"}
@@ -210,6 +210,8 @@ def test_seven_hosts_are_upgraded_and_rebooted(tmp_path: Path, record_property: 
     try:
         before = racks.form()
         boots = [boot_id(one) for one in racks.bare.hosts]
+        for one in racks.bare.hosts:
+            output_of(one, RUN.format("legacy"))
         roll = ("roll", str(face.file), "--in-place", "--reboot", "--yes", "--lock-timeout", "5m")
         with Probe("inplaces") as probe, Quorum(face, MANAGERS) as quorum, Engines(racks) as engines:
             for step in KILLS:
@@ -217,6 +219,7 @@ def test_seven_hosts_are_upgraded_and_rebooted(tmp_path: Path, record_property: 
             output += face.run(*roll).stderr
         after = face.healthy()
         rebooted = [boot_id(one) != old for one, old in zip(racks.bare.hosts, boots, strict=True)]
+        assert all("legacy" in output_of(one, "docker ps --format {{.Names}}").split() for one in racks.bare.hosts)
     finally:
         racks.bare.down()
 
