@@ -56,7 +56,10 @@ _FIXES = {  # by code or kind
     "bad_token": "the join token in the store is damaged: run `bootstrap rotate-tokens FILE`",
     "disk": "free disk space",
     "clock": "correct the clock of this machine, and of the managers: start chrony or systemd-timesyncd",
-    "no_quorum": "start the managers that are down: more than half of them must run",
+    "no_quorum": (  # the store of a leader with Docker 26 can deadlock: it answers reads, and every write times out
+        "start the managers that are down: more than half of them must run; if this persists although `docker node ls` "
+        "shows all of them as reachable, run `systemctl restart docker` on the leader"
+    ),
 }
 
 # Timeouts of a connection or an answer. Before Python 3.10, socket.timeout is not a TimeoutError.
