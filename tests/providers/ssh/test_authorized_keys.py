@@ -14,7 +14,7 @@ from bootstrap.remote.runner import Result
 from bootstrap.shared.protocol.authorized_keys import MARK
 from bootstrap.userdata.settings import digest_setting
 from tests.providers.ssh.answers import KEY, Answers
-from tests.remote.sshd import make_key
+from tests.simulators.gcp.stand_in_ssh import create_key_pair
 
 ANN = f"{KEY} ann@laptop"
 EARLIER = {"settings": json.dumps({"old": {"os.authorized_keys.S+DaRCyUKgk": digest_setting(ANN)}})}
@@ -76,9 +76,16 @@ def test_a_line_of_the_user_stays_and_is_named(worker):
     assert "ann@laptop can still log in as root" in text(worker.open([KEY, ANN + MARK], []).plan_up())
 
 
-@pytest.mark.process
+def write_key(file):
+    """Return the public key. `make test` must pass without `ssh-keygen`."""
+    private, public = create_key_pair()
+    file.write_text(private)
+    file.with_suffix(".pub").write_text(public)
+    return public
+
+
 def test_the_key_of_the_present_login_is_only_removed_if_another_one_works(worker, tmp_path):
-    own = make_key(tmp_path / ".ssh/id_ed25519").strip()
+    own = write_key(tmp_path / ".ssh/id_ed25519")
 
     def refusals(lines, listed):
         return [error.code for error in worker.open(lines, listed).plan_up().refusals]
@@ -88,7 +95,7 @@ def test_the_key_of_the_present_login_is_only_removed_if_another_one_works(worke
     assert refusals([f"#{own}", own + MARK], []) == ["own_key"]
     assert refusals([own, own + MARK], []) == []
     assert refusals([own + MARK, ANN + MARK], [f"{own} renamed"]) == []
-    assert refusals([own + MARK], [make_key(tmp_path / ".ssh/id_ecdsa").strip()]) == []
+    assert refusals([own + MARK], [write_key(tmp_path / ".ssh/id_ecdsa")]) == []
 
 
 @pytest.mark.parametrize("recorded", [EARLIER, {}], ids=["recorded", "without a record"])
