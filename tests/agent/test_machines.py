@@ -60,6 +60,10 @@ def test_a_label_that_is_overtaken_by_a_promotion_demotes_nobody() -> None:
     Scenario("departure", "", ("formed", 3, 1), ("overtaken", 0, 3, 0), ("shrink", 0, True)).play()
 
 
+def test_a_promoted_leader_resigns_although_its_node_never_got_its_labels() -> None:
+    Scenario("departure", "", ("formed", 3, 0), ("cut", 0, "cloud"), ("promote", 0, True, True)).play()
+
+
 FEW = pytest.mark.parametrize("examples", [5, pytest.param(100, marks=pytest.mark.slow)])
 
 

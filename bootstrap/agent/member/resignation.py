@@ -8,6 +8,7 @@ from bootstrap.agent.providers.metadata import SPOT, Machine
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.watch import find_changing
 from bootstrap.shared import guard
+from bootstrap.shared.protocol.names import LABEL_POOL, MANAGERS
 
 
 def resign(context: Context, me: Machine, own_id: str) -> None:
@@ -20,7 +21,8 @@ def resign(context: Context, me: Machine, own_id: str) -> None:
     """
     all_nodes = nodes.read(context.engine)
     own = nodes.find(all_nodes, own_id)
-    has_promoted_leader = any(node.leader and node.is_promoted for node in all_nodes)
+    # A worker that leads before it has got its labels never gets them.
+    has_promoted_leader = any(node.leader and node.labels.get(LABEL_POOL) != MANAGERS for node in all_nodes)
     if own is None or own.role != "manager" or not (me.taken_by == SPOT or has_promoted_leader):
         return
     view = guard.Managers(
