@@ -165,19 +165,19 @@ def test_a_container_that_the_agent_cannot_start_is_left_to_the_next_command(tmp
 
 
 def test_a_stopped_container_is_reported_until_it_has_run_or_is_removed(tmp_path):
-    node = node_with(tmp_path, "legacy", "mended", "unwanted")
-    node.engine.broken = {"mended", "unwanted"}
+    node = node_with(tmp_path, "legacy", "repaired", "unwanted")
+    node.engine.broken = {"repaired", "unwanted"}
     note_containers(node)
     assert list_stopped(node) == {}
     node.engine.restart()
-    assert set(list_stopped(node)) == {"legacy", "mended", "unwanted"}
+    assert set(list_stopped(node)) == {"legacy", "repaired", "unwanted"}
 
     tick(node, after=61)
     node.engine.restart(after=86400)
-    assert set(list_stopped(node)) == {"mended", "unwanted"}
+    assert set(list_stopped(node)) == {"repaired", "unwanted"}
 
-    node.engine.start("mended")
-    node.engine.stop("mended")
+    node.engine.start("repaired")
+    node.engine.stop("repaired")
     node.engine.remove("unwanted")
     assert list_stopped(node) == {}
     start_containers(node)
