@@ -33,6 +33,13 @@ DESCRIBE_HANG = """\
 free -m; ps -eLo pid,tid,stat,wchan:20,time,comm; dmesg | tail -n 50; journalctl -u docker -u containerd -n 100
 kill -USR1 "$(cat /run/docker.pid)"; sleep 10; cat /run/docker/goroutine-stacks-*.log
 """
+DESCRIBE_NETWORK = """\
+set -x; iptables-save -c; ip -s xfrm state; ip xfrm policy; cat /proc/net/xfrm_stat; docker network inspect -v ingress
+for space in /run/docker/netns/*; do
+  nsenter --net=$space sh -c 'ip -br address; ip neighbour; bridge fdb; iptables-save -c; cat /proc/net/ip_vs'
+done
+journalctl -b -u docker -u bootstrap-agent
+"""
 
 
 class Hosts:
@@ -48,7 +55,7 @@ class Hosts:
         try:
             done = subprocess.run(argv, input=stdin, capture_output=True, timeout=COMMAND_TIMEOUT, check=False)
         except subprocess.TimeoutExpired:
-            report = self._describe_hang(name)
+            report = self._describe(name, "hang", DESCRIBE_HANG)
             pytest.fail(f"{name}: {script}: no end after {COMMAND_TIMEOUT} s; the host's state is in {report}")
         assert done.returncode == 0, f"{name}: {script}: {(done.stdout + done.stderr).decode()}"
         return done.stdout.decode().strip()
@@ -65,12 +72,16 @@ class Hosts:
         eventually("the forwarded socket", socket.exists)
         return Engine(str(socket), 60)
 
-    def _describe_hang(self, name: str) -> Path:
-        """Return a file with the host's processes, logs and the engine's stacks, because the host is deleted soon."""
-        report = self.folder / f"{name}.hang.txt"
+    def describe_network(self, name: str) -> str:
+        """Return a file with the rules, peers and logs that a host's routing mesh depends on."""
+        return self._describe(name, "network", DESCRIBE_NETWORK)
+
+    def _describe(self, name: str, subject: str, script: str) -> str:
+        """Return a file with the output of a script, because the host is deleted soon."""
+        report = self.folder / f"{name}.{subject}.txt"
         with report.open("wb") as file, suppress(subprocess.TimeoutExpired):
-            subprocess.run([*self._ssh(name), DESCRIBE_HANG], stdout=file, stderr=file, timeout=120, check=False)
-        return report
+            subprocess.run([*self._ssh(name), script], stdout=file, stderr=file, timeout=120, check=False)
+        return str(report)
 
     def _ssh(self, name: str) -> list[str]:
         options = [f"-o{one}" for one in (*SSH_OPTIONS, f"UserKnownHostsFile={self.folder / 'known_hosts'}")]

@@ -80,7 +80,11 @@ class Site:
             assert seen["answers"] == ["rows", "rows"], seen
             return seen
 
-        return eventually("the site answers", attempt, 300)
+        try:
+            return eventually("the site answers", attempt, 300)
+        except AssertionError as error:
+            error.add_note(f"the hosts' networks are in {[self.hosts.describe_network(name) for name in PUBLIC]}")
+            raise
 
     def problems(self):
         return self.face.status()["problems"]
