@@ -50,7 +50,7 @@ def _create_vpc(ec2, settings) -> None:
 def simulate_gcp(cluster: Cluster, folder: Path) -> Iterator[dict[str, str]]:
     from tests.simulators.gcp import catalog
     from tests.simulators.gcp.hostless import hostless
-    from tests.simulators.gcp.stand_in_ssh import write_login_key
+    from tests.support.ssh_keys import write_login_key
 
     settings = cluster.settings
     _offer_types(catalog.TYPES, [pool.machines[0] for pool in cluster.groups])

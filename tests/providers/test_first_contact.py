@@ -11,8 +11,8 @@ import pytest
 
 from tests.simulators.aws.hostless import hostless as hostless_aws
 from tests.simulators.gcp.hostless import hostless as hostless_gcp
-from tests.simulators.gcp.stand_in_ssh import write_login_key
 from tests.support.pages import ROOT
+from tests.support.ssh_keys import write_login_key
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 PLACES = {"aws": {"region": "eu-central-1"}, "gcp": {"project": "demo-project", "region": "europe-west3"}}

@@ -29,8 +29,8 @@ from tests.simulators.aws.overlay import ONE_AT_A_TIME
 from tests.simulators.aws.policies import Demand, allowed
 from tests.simulators.gcp.hostless import hostless as hostless_gcp
 from tests.simulators.gcp.roles import ROLES
-from tests.simulators.gcp.stand_in_ssh import write_login_key
 from tests.support.pages import ROOT
+from tests.support.ssh_keys import write_login_key
 
 pytestmark = [pytest.mark.process, pytest.mark.long]
 HTTPS = {"pool": "web", "load_balancer": True, "sites": {"a.example.com": {"redirect": "example.com"}}}

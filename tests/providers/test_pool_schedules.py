@@ -10,7 +10,7 @@ from tests.simulators.aws.ec2 import publish_images
 from tests.simulators.aws.hostless import hostless as hostless_aws
 from tests.simulators.aws.overlay import ONE_AT_A_TIME
 from tests.simulators.gcp.hostless import hostless as hostless_gcp
-from tests.simulators.gcp.stand_in_ssh import write_login_key
+from tests.support.ssh_keys import write_login_key
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(900)]
 

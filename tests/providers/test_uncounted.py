@@ -10,8 +10,8 @@ import pytest
 
 from tests.simulators.aws import hostless as aws
 from tests.simulators.gcp import hostless as gcp
-from tests.simulators.gcp.stand_in_ssh import write_login_key
 from tests.support.pages import ROOT
+from tests.support.ssh_keys import write_login_key
 
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(1500)]
 GROUP = "prod-pool-web"

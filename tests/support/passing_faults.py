@@ -164,7 +164,7 @@ def example_on(cloud: str, folder: Path) -> Iterator[Example]:
             yield OnAws(folder, region)
         return
     from tests.simulators.gcp import hostless
-    from tests.simulators.gcp.stand_in_ssh import write_login_key
+    from tests.support.ssh_keys import write_login_key
 
     write_login_key(folder)
     with hostless.hostless(folder) as project:

@@ -11,8 +11,6 @@ from typing import Any
 import boto3
 import pytest
 from click.testing import CliRunner, Result
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from moto.core.models import DEFAULT_ACCOUNT_ID as ACCOUNT
 
 from bootstrap import inventory
@@ -30,6 +28,7 @@ from tests.providers.test_contract import up
 from tests.simulators.aws.cloud import Allowance
 from tests.simulators.aws.overlay import Cloud, Fault, install
 from tests.simulators.aws.permissions import key_of
+from tests.support.ssh_keys import write_key
 
 REGION = "eu-central-1"
 HEAD = "version: 2\ncluster: prod\nprovider: aws\n"
@@ -373,16 +372,6 @@ def test_a_vpc_that_cannot_be_read_is_not_refused(company: Cloud, session: Open)
         company.faults.add(Fault("error", calls, code="UnauthorizedOperation", status=403))
 
     assert refused(session(text)) == {}
-
-
-def write_key(file: Path, passphrase: bytes = b"") -> str:
-    """Returns the public key."""
-    key = Ed25519PrivateKey.generate()
-    sealed = serialization.BestAvailableEncryption(passphrase) if passphrase else serialization.NoEncryption()
-    form = serialization.PrivateFormat.PKCS8 if passphrase else serialization.PrivateFormat.OpenSSH  # quick to encrypt
-    file.parent.mkdir(exist_ok=True)
-    file.write_bytes(key.private_bytes(serialization.Encoding.PEM, form, sealed))
-    return key.public_key().public_bytes(serialization.Encoding.OpenSSH, serialization.PublicFormat.OpenSSH).decode()
 
 
 @pytest.mark.parametrize(

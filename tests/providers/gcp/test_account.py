@@ -7,14 +7,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import (
-    BestAvailableEncryption,
-    Encoding,
-    NoEncryption,
-    PrivateFormat,
-    PublicFormat,
-)
 from google.auth.credentials import AnonymousCredentials
 
 from bootstrap.cli.root import root
@@ -28,6 +20,7 @@ from bootstrap.providers.gcp.runner import SshAccess
 from tests.providers.gcp.runs import Project, gcp_cluster
 from tests.simulators.gcp.project import FakeGcp
 from tests.simulators.gcp.roles import grants, permission
+from tests.support.ssh_keys import GCLOUD_KEY, write_key, write_login_key
 
 pytestmark = pytest.mark.process
 STARTER = Path(__file__).parents[3] / "bootstrap/inventory/starters/gcp.yml"
@@ -67,16 +60,6 @@ def refusal(project, cluster=PROD):
     (found,) = problems(project, cluster)
     assert found.result == "fail"
     return f"{found.what}; {found.fix}"
-
-
-def write_key(home, passphrase=b""):
-    (home / ".ssh").mkdir(exist_ok=True)
-    key = home / ".ssh/google_compute_engine"
-    pair = Ed25519PrivateKey.generate()
-    encryption = BestAvailableEncryption(passphrase) if passphrase else NoEncryption()
-    key.write_bytes(pair.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, encryption))
-    key.with_suffix(".pub").write_bytes(pair.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH))
-    return key
 
 
 def test_a_usual_project_passes_with_the_printed_roles_and_nothing_is_created(project, tmp_path):
@@ -366,10 +349,11 @@ def test_gcloud_must_be_installed_and_logged_in_unless_it_is_not_used(project, g
 
 
 def test_a_key_with_a_passphrase_is_refused(project, tmp_path):
-    key = write_key(tmp_path, b"secret")
+    key = tmp_path / GCLOUD_KEY
+    write_key(key, b"secret")
     assert f"ssh-add {key}" in refusal(project)
 
-    write_key(tmp_path)
+    write_login_key(tmp_path)
     assert problems(project) == []
 
 
@@ -381,7 +365,7 @@ def test_a_missing_permission_for_tunnels_is_a_warning(project):
 
 def test_a_failed_tunnel_has_the_code_of_its_cause(project, gcloud, monkeypatch, tmp_path):
     """G15: a wait ends early for the first two."""
-    write_key(tmp_path)
+    write_login_key(tmp_path)
     project.up(PROD)
     project.gcp.settle(60)
     monkeypatch.setattr(SshAccess, "host_keys", lambda *_: "")

@@ -14,7 +14,7 @@ from bootstrap.remote.runner import Result
 from bootstrap.shared.protocol.authorized_keys import MARK
 from bootstrap.userdata.settings import digest_setting
 from tests.providers.ssh.answers import KEY, Answers
-from tests.simulators.gcp.stand_in_ssh import create_key_pair
+from tests.support.ssh_keys import write_key
 
 ANN = f"{KEY} ann@laptop"
 EARLIER = {"settings": json.dumps({"old": {"os.authorized_keys.S+DaRCyUKgk": digest_setting(ANN)}})}
@@ -74,14 +74,6 @@ def test_a_key_is_named_by_its_comment_and_removed_even_if_the_script_fails(work
 def test_a_line_of_the_user_stays_and_is_named(worker):
     assert "authorized_keys" not in text(worker.open([ANN], []).plan_up())
     assert "ann@laptop can still log in as root" in text(worker.open([KEY, ANN + MARK], []).plan_up())
-
-
-def write_key(file):
-    """Return the public key. `make test` must pass without `ssh-keygen`."""
-    private, public = create_key_pair()
-    file.write_text(private)
-    file.with_suffix(".pub").write_text(public)
-    return public
 
 
 def test_the_key_of_the_present_login_is_only_removed_if_another_one_works(worker, tmp_path):

@@ -8,35 +8,15 @@ import shlex
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from pathlib import Path
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 import paramiko
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from bootstrap.remote.runner import Result
 from bootstrap.remote.shell import ARGUMENTS_END, OUTPUT_START
+from tests.support.ssh_keys import create_key_pair
 
 logging.getLogger("paramiko").addHandler(logging.NullHandler())  # it logs each client that disconnects
-
-
-def create_key_pair() -> tuple[str, str]:
-    """A private and a public key in the formats of OpenSSH."""
-    key = Ed25519PrivateKey.generate()
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
-    public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH)
-    return private.decode(), public.decode()
-
-
-def write_login_key(home: Path) -> None:
-    """Give a user the key of `gcloud compute ssh`, for which `bootstrap` would otherwise need `ssh-keygen`."""
-    private, public = create_key_pair()
-    key = home / ".ssh/google_compute_engine"
-    key.parent.mkdir(mode=0o700)
-    key.touch(mode=0o600)
-    key.write_text(private)
-    key.with_suffix(".pub").write_text(f"{public}\n")
 
 
 class StandInSsh(ThreadingTCPServer):
