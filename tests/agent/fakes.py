@@ -19,7 +19,7 @@ from bootstrap.agent.providers.metadata import RESERVE, SPOT, Machine, Metadata,
 from bootstrap.agent.store import NO_GENERATION, StaleWrite, Store, StoreUnavailable, parse_stored
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.this_node import observe
-from bootstrap.shared.protocol.control import NO_CONTROL, Control, parse_control
+from bootstrap.shared.protocol.control import NO_CONTROL, Control, parse_control, timer
 from bootstrap.shared.protocol.report import Generation
 from tests.agent.fake_engine import FakeEngine
 from tests.agent.fake_mangle import WithFirewall
@@ -429,6 +429,17 @@ class Cluster:
         for host in self.hosts.values():
             if host.engine.up and host.agent.upkeep is not None:
                 host.agent.upkeep._heartbeat.beat()
+
+    def slow_down_samples(self, monkeypatch: Any) -> None:
+        """Let each reading of the health reports take almost the pause between two samples."""
+        store = self.leader.context.store
+        read = store.beats
+
+        def read_slowly() -> Any:
+            self.clock.sleep(timer(self.store.control, "stable") / 7)
+            return read()
+
+        monkeypatch.setattr(store, "beats", read_slowly)
 
     def terminate(self, instance: str) -> None:
         self.hosts.pop(instance).engine.up = False

@@ -92,7 +92,7 @@ class Rounds:
         settled = has_led_for_long and not is_split
         for duty in self._list_duties(seen, watch, settled=settled):
             self._attempts.run(duty)
-            if watch.history.is_due(self._context.clock.now()):
+            if self._context.clock.now() >= watch.history.due:
                 self._attempts.run(watch.sample)
         if self._departures.has_work:
             self._schedule.continue_soon()

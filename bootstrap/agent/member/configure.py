@@ -190,7 +190,8 @@ def _wait_for_the_others(context: Context, own_id: str, lease: Lease, timeout: f
     control, _ = context.store.read()
     watch = Watch(context, control)
     obstacle = ""
-    for _ in polls(context.clock, timeout, watch.history.pause):
+    for _ in polls(context.clock, timeout, 0):
+        watch.sleep_until_due()
         watch.control, _ = context.store.read()
         all_nodes = watch.sample()
         members = {node.id for node in all_nodes if node.member}

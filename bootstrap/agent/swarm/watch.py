@@ -43,8 +43,10 @@ class History:
         """Seconds between two samples, so that a window has enough of them."""
         return self.window / MIN_SAMPLES
 
-    def is_due(self, now: float) -> bool:
-        return now - self._last_sample >= self.pause
+    @property
+    def due(self) -> float:
+        """The time of the next sample."""
+        return self._last_sample + self.pause
 
     def add(
         self, now: float, nodes: Iterable[Node], ailing: Set[str] = frozenset(), back: Set[str] = frozenset()
@@ -210,6 +212,10 @@ class Watch:
         self.history.add(now, all_nodes, ailing_ids, back)
         self._share_samples()
         return all_nodes
+
+    def sleep_until_due(self) -> None:
+        """Wait for the time of the next sample. A whole pause after each slow one would leave too few in a window."""
+        self._context.clock.sleep(max(0.0, self.history.due - self._context.clock.now()))
 
     def _share_samples(self) -> None:
         """Write the samples for `catch_up`. Only the main loop does this, whose watch has the heartbeat."""

@@ -14,7 +14,7 @@ from bootstrap.agent.leader.tasks import draining, running
 from bootstrap.agent.store import control as rules
 from bootstrap.agent.swarm import nodes
 from bootstrap.agent.swarm.lease import Lease
-from bootstrap.agent.swarm.watch import History
+from bootstrap.agent.swarm.watch import History, Watch
 from bootstrap.shared.protocol.control import NO_CONTROL
 from tests.agent import mutants
 from tests.agent.fakes import Cluster, formed_cluster
@@ -451,13 +451,18 @@ def test_the_removal_of_a_manager_that_is_off_does_not_wait_in_vain(cluster: Clu
     assert cluster.clock.now() - begun < 60
 
 
-def test_a_removal_waits_again_if_the_samples_became_old_while_it_took_the_lease(tmp_path, monkeypatch):
-    cluster = Cluster(tmp_path, managers=4, workers=0)
+def form_one_manager_too_many(folder):
+    """Return the cluster, and the ID of a manager that may be removed."""
+    cluster = Cluster(folder, managers=4, workers=0)
     cluster.store.control["managers_target"] = 4
     cluster.run(90)
     cluster.clock.meanwhile = cluster.speak
     cluster.store.control["managers_target"] = 3
-    target = next(host.engine.node_id for host in cluster.hosts.values() if host is not cluster.leader)
+    return cluster, next(host.engine.node_id for host in cluster.hosts.values() if host is not cluster.leader)
+
+
+def test_a_removal_waits_again_if_the_samples_became_old_while_it_took_the_lease(tmp_path, monkeypatch):
+    cluster, target = form_one_manager_too_many(tmp_path)
     take = Lease.take
     delays = [60]
 
@@ -468,3 +473,29 @@ def test_a_removal_waits_again_if_the_samples_became_old_while_it_took_the_lease
     monkeypatch.setattr(Lease, "take", take_slowly)
     assert removal.remove(cluster.leader.context, target, 60)["removed"]
     assert delays == []
+
+
+def test_a_removal_gets_enough_samples_from_a_slow_store(tmp_path, monkeypatch):
+    cluster, target = form_one_manager_too_many(tmp_path)
+    cluster.slow_down_samples(monkeypatch)
+
+    assert removal.remove(cluster.leader.context, target, 60)["removed"]
+
+
+def test_a_manager_that_becomes_stable_while_its_death_is_awaited_is_removed(tmp_path, monkeypatch):
+    cluster, target = form_one_manager_too_many(tmp_path)
+    cluster.store.control["timers"]["dead"] = 300
+    cluster.world.grey.update((target, node_id(cluster, "i-04")))
+    judge = Watch.refusal_once_dead
+
+    def recover_first(watch, *arguments):
+        cluster.world.grey.clear()
+        for _ in range(7):
+            cluster.clock.sleep(watch.history.pause)
+            watch.sample()
+        return judge(watch, *arguments)
+
+    monkeypatch.setattr(Watch, "refusal_once_dead", recover_first)
+
+    assert removal.remove(cluster.leader.context, target, 60)["removed"]
+    assert not cluster.world.grey

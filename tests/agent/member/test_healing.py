@@ -376,6 +376,14 @@ def test_configure_waits_until_the_other_managers_are_stable(with_health_reports
     assert configure_label(host) == "{}"
 
 
+def test_a_restart_gets_enough_samples_from_a_slow_store(with_health_reports, monkeypatch):
+    cluster = with_health_reports
+    with_service(cluster.leader)
+    cluster.slow_down_samples(monkeypatch)
+
+    assert configure(cluster.leader.context, {"daemon": {"log-driver": "local"}}, 120) == {"restarted": True}
+
+
 def test_the_node_list_has_each_engine_s_settings() -> None:
     raw = {"ID": "n1", "Description": {"Engine": {"Labels": {dockerd.SETTINGS: '{"log-driver":"local"}'}}}}
     assert nodes.parse(raw).daemon == '{"log-driver":"local"}'

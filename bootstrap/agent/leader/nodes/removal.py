@@ -172,9 +172,11 @@ def _wait_for_guard(context: Context, watch: Watch, control: Control, node_id: s
     while why := watch.refusal(control, node_id, gone_ids):
         if watch.is_failing(node_id) and deadline <= context.clock.now() < extended_deadline:
             why = watch.refusal_once_dead(control, node_id)  # None if waiting until it is dead will help
+            if not watch.is_failing(node_id):  # that call's sample has shown it stable
+                why = None
         if why and (context.clock.now() >= deadline or not watch.is_member(node_id)):
             raise Refused(why, where=node_id, fix="see `bootstrap status`", code="guard")
-        context.clock.sleep(watch.history.pause)
+        watch.sleep_until_due()
 
 
 def _is_demoted_by_leader(context: Context, node_id: str, error: AgentError) -> bool:
