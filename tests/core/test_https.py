@@ -10,13 +10,13 @@ import pytest
 from bootstrap.apps.facts import InventoryFacts
 from bootstrap.apps.https.exposure import describe_removal
 from bootstrap.apps.https.health import check_https
-from bootstrap.model.cluster import Role
+from bootstrap.model.cluster import Host, Role
 from bootstrap.model.https import Backend, Https, Site
 from bootstrap.model.resource import Plan
 from bootstrap.providers.base import Instance
 from bootstrap.shared.health.https import HttpsSurvey
 from bootstrap.shared.protocol.control import NO_CONTROL
-from bootstrap.swarm.view import View
+from bootstrap.swarm.view import Silence, View
 from tests.fakes.cluster import cluster, pool
 from tests.fakes.report import report as agent_report
 
@@ -158,18 +158,39 @@ def test_an_update_has_time_to_change_the_protocol(stack, updating, age, code):
     assert codes(survey(entry={"expects_tls": {"shop_web:80": True}}), facts) == ([code], [])
 
 
-def test_only_nodes_that_serve_are_listed_for_dns(monkeypatch):
-    machines = [Instance(f"i{n}", f"e{n}", Role.WORKER, "edge", "a", f"10.0.0.{n}", "running", 9) for n in (1, 2, 3)]
+def list_dns_targets(monkeypatch, report, view=VIEW):
+    """The addresses on `local`, on a cloud and on `ssh`. Of the entry nodes e1 to e4, the last is off; e5 is in another pool."""
+    machines = [Instance(f"i{n}", f"e{n}", Role.WORKER, "edge", "a", f"10.0.0.{n}", "running", 9) for n in range(1, 6)]
+    machines[3:] = [replace(machines[3], state="stopped"), replace(machines[4], pool="db")]
     nodes = [{"id": machine.id, "hostname": machine.hostname, "instance": machine.id} for machine in machines]
     facts = replace(FACTS, cluster=replace(FACTS.cluster, https=HTTPS), document={"nodes": nodes}, control=NO_CONTROL)
-    facts = replace(facts, instances=machines)
-    monkeypatch.setattr(
-        "bootstrap.apps.https.health.read_report", lambda _: survey(leaf(), leaf(), entry={"error": "no"}).report
-    )
-    cloud = SimpleNamespace(dns_targets=lambda without: [name for name in ("e1", "e2", "e3") if name not in without])
+    facts = replace(facts, instances=machines, view=view)
+    monkeypatch.setattr("bootstrap.apps.https.health.read_report", lambda _: report)
+    entries = ("e1", "e2", "e3", "e4")
+    cloud = SimpleNamespace(dns_targets=lambda without: [name for name in entries if name not in without])
+    edge = replace(pool("edge", 4), hosts=tuple(Host(f"{name}.example", name=name) for name in entries))
+    managers = replace(facts.cluster.managers, hosts=(Host("m1.example"),))
+    on_ssh = replace(facts, cluster=replace(facts.cluster, managers=managers, pools=(edge,)))
+    return [check_https(*asked).document["addresses"] for asked in ((facts, None), (facts, cloud), (on_ssh, None))]
 
-    assert check_https(facts, object()).document["addresses"] == ["10.0.0.2"]
-    assert check_https(facts, cloud).document["addresses"] == ["e2"]
+
+def test_only_nodes_that_serve_are_listed_for_dns(monkeypatch):
+    report = survey(leaf(), leaf(), entry={"error": "no"}).report
+
+    assert list_dns_targets(monkeypatch, report) == [["10.0.0.2"], ["e2"], ["e2.example"]]
+
+
+@pytest.mark.parametrize(("report", "view"), [
+    pytest.param({}, Silence(), id="no manager responds"),
+    pytest.param({"error": "timed out"}, VIEW, id="the manager's check fails"),
+    pytest.param(survey(entry={"error": "timed out"}).report, VIEW, id="the manager reaches no proxy"),
+])  # fmt: skip
+def test_all_running_entry_nodes_are_listed_for_dns_if_none_is_known_to_serve(monkeypatch, report, view):
+    assert list_dns_targets(monkeypatch, report, view) == [
+        ["10.0.0.1", "10.0.0.2", "10.0.0.3"],
+        ["e1", "e2", "e3"],
+        ["e1.example", "e2.example", "e3.example"],
+    ]
 
 
 def test_a_plan_names_the_removed_sites_and_their_certificates():

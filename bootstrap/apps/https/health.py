@@ -26,10 +26,15 @@ def check_https(facts: InventoryFacts, provider: Provider) -> FeatureHealth | No
 
 
 def _find_addresses(facts: InventoryFacts, provider: Provider, pool: str, report: HttpsState) -> list[str]:
-    """Return the targets for DNS: the load balancer, or else the entry nodes whose proxies answer."""
+    """Return the targets for DNS: the load balancer, or else the entry nodes whose proxies answer.
+
+    If none is known to answer, all that run are returned. Proxies also serve while the managers cannot check them, and a
+    script that copies an empty list into DNS would take every site down.
+    """
     answering = {name for name, entry in report.get("entries", {}).items() if not entry["error"]}
     ids = {node["instance"] for node in facts.nodes if node["hostname"] in answering}
-    serving = [machine for machine in facts.instances if machine.id in ids and machine.state == "running"]
+    running = [machine for machine in facts.instances if machine.state == "running"]
+    serving = [machine for machine in running if machine.id in ids] or running
     names = {machine.hostname for machine in serving}
     if isinstance(provider, HasDnsTargets):
         return list(provider.dns_targets({machine.hostname for machine in facts.instances} - names))
