@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.remote.openssh import ConfigFiles, explain_missing_ssh, user_config
 from bootstrap.remote.target import known_hosts_name
 
@@ -183,13 +183,11 @@ def _run(host: str, options: Sequence[str], config: Path) -> str:
     return done.stdout.decode("utf-8", "surrogateescape")
 
 
-def _unusable(host: str, what: str) -> BootstrapError:
+def _unusable(host: str, what: str) -> UsageError:
     fix = f"correct the file; `ssh -G {host}` shows the same error"
     if "loop" in what:
         fix = "set `ProxyJump none` for the jump hosts if their own names match the pattern"
-    return BootstrapError(
-        f"`ssh` cannot read its configuration: {what}", where=str(user_config()), fix=fix, code="E054"
-    )
+    return UsageError(f"`ssh` cannot read its configuration: {what}", where=str(user_config()), fix=fix, code="E054")
 
 
 def _parsed(printed: str) -> Options:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import unquote
 
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import UsageError
 from bootstrap.inventory.providers.ssh import AGENT, SshBastion, SshSettings
 from bootstrap.model.cluster import Host
 from bootstrap.providers.base import SshTarget
@@ -110,7 +110,7 @@ class TargetResolver:
         """Return how to reach `hop` through `jumps`, or else through its ProxyJump. `hops` counts the recursion."""
         if hops > MAX_JUMPS:
             fix = f"set `ProxyJump none` for the jump hosts; `ssh -G {hop.address}` shows the settings"
-            raise BootstrapError("ProxyJump forms a loop", where=hop.address, fix=fix, code="E054")
+            raise UsageError("ProxyJump forms a loop", where=hop.address, fix=fix, code="E054")
         config = self._read_config(hop)
         jumps = jumps or _parse_jumps(config.jump)
         jump = self._build_target(jumps[-1], jumps[:-1], hops + 1) if jumps else None

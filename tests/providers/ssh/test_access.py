@@ -10,7 +10,7 @@ from pathlib import Path
 import paramiko
 import pytest
 
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import BootstrapError, UsageError
 from bootstrap.inventory.providers.ssh import SshBastion, SshSettings
 from bootstrap.model.cluster import Host
 from bootstrap.providers.base import SshTarget
@@ -83,7 +83,7 @@ def test_a_user_from_the_second_pass_is_used(home: Path, twice: str) -> None:
 def test_a_loop_of_jump_hosts_is_an_error(home: Path) -> None:
     (home / "config").write_text("Host 10.0.0.*\n  ProxyJump 10.0.0.1\n")
 
-    with pytest.raises(BootstrapError, match="loop") as caught:
+    with pytest.raises(UsageError, match="loop") as caught:
         ssh_target(home, "10.0.0.9")
     assert "ProxyJump none" in caught.value.fix
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bootstrap.errors import BootstrapError
+from bootstrap.errors import UsageError
 from bootstrap.inventory.providers.ssh import SshSettings
 from bootstrap.model.cluster import Host
 from bootstrap.providers.ssh.access import TargetResolver
@@ -126,6 +126,6 @@ def test_crlf_and_any_bytes_in_comments_are_read(home: Home, encoding: str, ends
 def test_an_invalid_file_is_an_error_with_the_message_of_ssh(home: Home) -> None:
     home.write("Host m1\n  Prot 22\n")
 
-    with pytest.raises(BootstrapError, match="line 2: Bad configuration option: prot") as caught:
+    with pytest.raises(UsageError, match="line 2: Bad configuration option: prot") as caught:
         home.answers()
     assert caught.value.where == str(home.folder / "config")
