@@ -75,16 +75,16 @@ PYTEST_LONG = .venv/bin/pytest --numprocesses 2 --dist loadfile --no-loadscope-r
 long: $(DEV) ## run the other tests that need no root; `make e2e` includes them
 	@$(PYTEST_LONG) $(ARGS)
 
-# Tests on real hosts wait a lot, so more of them run than there are cores. The files that take longest come first, so that all
-# processes end at about the same time.
+# Two clusters keep two cores busy. With more, the hosts' own background work makes the run longer, and their checks time out.
+# The files that take longest come first, so that both processes end at about the same time.
 # pytest returns 2 if it is interrupted, and 5 if it finds no test. With ARGS, that is right for one of the last two runs.
-LONGEST = $(addprefix tests/,e2e/backups/test_tutorial.py e2e/clouds/test_swarm.py e2e/ssh/test_racks.py e2e/test_local_swarm.py \
-            repo/test_readme.py)
+LONGEST = $(addprefix tests/,e2e/backups/test_tutorial.py e2e/ssh/test_racks.py repo/test_readme.py e2e/clouds/test_swarm.py \
+            e2e/test_local_swarm.py e2e/test_recover.py)
 LAB     = $(LONGEST) $(filter-out $(LONGEST),$(sort $(shell grep -rl --include='test_*.py' 'mark\.lab' tests)))
 PYTEST_OLDEST = $(OLDEST)/bin/python -m pytest --numprocesses 2 --dist loadfile tests/agent
 e2e: may-be-root packages-e2e compiled ## run the long tests, then the tutorial and the main features on real hosts
 	@$(PYTEST_LONG) $(ARGS); long=$$?; \
-	[ $$long = 2 ] || { $(PYTEST) --numprocesses 4 -m 'lab and not slow' --override-ini 'testpaths=$(LAB)' $(ARGS); lab=$$?; }; \
+	[ $$long = 2 ] || { $(PYTEST) --numprocesses 2 -m 'lab and not slow' --override-ini 'testpaths=$(LAB)' $(ARGS); lab=$$?; }; \
 	case $$long$$lab in 00 $(if $(ARGS),| 05 | 50)) ;; *) exit 1 ;; esac
 
 # Runs the tests with the markers $1, and prints the slowest files. The user creates the record, so that root does not own it.

@@ -106,7 +106,7 @@ def test_the_demo_prints_what_the_readme_shows(env):
     assert "prod: 34 resources deleted in AWS account 123456789012, region eu-central-1" in printed
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_demo_runs_on_gcp(env):
     printed = run([*DEMO, "--provider", "gcp"], env)
 
@@ -115,7 +115,7 @@ def test_the_demo_runs_on_gcp(env):
     assert "resources deleted in GCP project demo-project" in printed
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_shell_rehearses_the_users_inventory_without_what_is_real(env, tmp_path, outside):
     project = tmp_path / "project"
     project.mkdir()

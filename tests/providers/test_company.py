@@ -7,7 +7,7 @@ import pytest
 from tests.providers.test_first_contact import user
 
 __all__ = ["user"]
-pytestmark = [pytest.mark.process, pytest.mark.long]
+pytestmark = [pytest.mark.process, pytest.mark.slow]
 TAGS = {
     "aws": {"Cost Center": "0471", "example.com/owner": "1.10", "größe": "true", "2024": "a b"},
     "gcp": {"größe": "groß", "部門": "0471", "billed": "true"},

@@ -65,6 +65,7 @@ def user(request, tmp_path):
         yield User(tmp_path, request.param, cloud.env)
 
 
+@pytest.mark.slow
 def test_a_search_in_vain_names_where_it_looked(user):
     commands = [
         (["status"], 0),
@@ -79,6 +80,7 @@ def test_a_search_in_vain_names_where_it_looked(user):
         assert LOCATIONS[user.provider] in user.run(*argv, code=code), argv
 
 
+@pytest.mark.slow
 def test_the_screens_of_a_running_cluster(user):
     location = f"prod: {LOCATIONS[user.provider]}\n"
     created = user.run("up", "--yes")

@@ -134,6 +134,7 @@ def test_it_finds_the_changes_that_an_operator_finds_also_of_new_features(team):
     assert (reviewed["summary"], reviewed["outdated"]) == (whole["summary"], whole["outdated"])
 
 
+@pytest.mark.slow
 def test_a_plan_shows_the_cost_before_and_after(team):
     inventory = team.job.inventory
     inventory["tokens"] = {"rotate_every": "6h"}
@@ -161,6 +162,7 @@ def test_a_plan_shows_the_cost_of_new_spare_room(team):
     assert added["former_cost"]["monthly"] == unchanged["cost"]["monthly"] != added["cost"]["monthly"]
 
 
+@pytest.mark.slow
 def test_it_needs_no_secret_of_a_stack(team):
     folder = team.job.folder
     service = {"image": "shop:1", "env_file": ["web.env"], "secrets": ["key", "token"], "environment": ["A=${A:?}"]}
@@ -314,6 +316,7 @@ def reporting(team, beat):
         team.swarm.beat = usual
 
 
+@pytest.mark.slow
 def test_managers_that_do_not_respond_give_3(team):
     assert plan(team.job, code=0)["only_cloud"]
 
@@ -342,6 +345,7 @@ def create_small(region, folder, managers=1, **settings):
     return operator
 
 
+@pytest.mark.slow
 def test_an_operator_without_consoles_gets_no_review(region, tmp_path):
     owner = create_small(region, tmp_path)
     owner.run("iam", "-o", "json")

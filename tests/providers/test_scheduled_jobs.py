@@ -21,7 +21,7 @@ def log_in(operator, cloud, job):
     return user
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("provider", PLACES)
 def test_rotating_and_patching(provider, tmp_path):
     write_login_key(tmp_path)

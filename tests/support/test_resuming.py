@@ -35,7 +35,7 @@ def run(folder, fault=""):
     return re.findall(r"PASSED test_(\w+)\.py::test_(\w+)", output)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.process
 def test_only_the_files_that_have_not_passed_are_repeated_and_as_a_whole(tmp_path):
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n  lab\n")
