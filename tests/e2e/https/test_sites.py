@@ -174,6 +174,23 @@ def test_the_users_caddyfile_is_added_and_an_invalid_one_changes_nothing(sites):
         assert sites.get(entry, "www.example.test").body == b"mine"
 
 
+def test_the_entry_nodes_stay_listed_for_dns_while_no_manager_responds(sites):
+    """The services run on the manager, so the proxies show with a redirect that they still serve."""
+    sites.sites["www.example.test"] = {"redirect": SHOP}
+    sites.up()
+    entries = sites.entries()
+    sites.face.run("local", "pause", str(sites.face.file), "sites-managers-a-1")
+    try:
+        status = sites.face.status()
+        targets = [sites.get(entry, "www.example.test").headers["Location"] for entry in entries]
+    finally:
+        sites.face.run("local", "resume", str(sites.face.file), "sites-managers-a-1")
+    sites.face.healthy()
+
+    assert (status["healthy"], sorted(status["https"]["addresses"])) == (False, sorted(entries))
+    assert targets == [f"https://{SHOP}/"] * 3
+
+
 def test_a_stack_and_then_the_block_can_be_removed(sites):
     del sites.sites[BLOG]
     sites.stacks.remove("blog")
